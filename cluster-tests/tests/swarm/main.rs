@@ -23,6 +23,7 @@ mod healing;
 mod https;
 mod images_in_a_cluster;
 mod joining;
+mod later_deploys;
 mod limits;
 mod logs_and_limits;
 mod machines;

@@ -30,6 +30,8 @@ pub(crate) struct Reader<'a> {
     pub(crate) outer: LookUp<'a>,
     pub(crate) warnings: &'a mut Vec<Warning>,
     pub(crate) values: Texts,
+    /// The variables that the last file has set.
+    pub(crate) names: std::collections::BTreeSet<String>,
     pub(crate) dialect: Dialect<'a>,
 }
 
@@ -50,6 +52,7 @@ impl Reader<'_> {
             .trim_start_matches('\u{feff}')
             .replace("\r\n", "\n")
             .replace('\r', "\n");
+        self.names.clear();
         let mut lines = (1..).zip(text.lines());
         while let Some((number, line)) = lines.next() {
             let line = line.trim_start();
@@ -86,6 +89,7 @@ impl Reader<'_> {
                 }
                 Err(why) => self.instead(line, &why, &location)?,
             };
+            self.names.extend(value.is_some().then(|| name.to_owned()));
             self.values
                 .extend(value.map(|value| (name.to_owned(), value)));
         }

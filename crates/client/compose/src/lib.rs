@@ -23,5 +23,5 @@ pub use document::Document;
 pub use interpolate::Variable;
 pub use load::{Loaded, load, merged};
 pub use model::*;
-pub use options::{Files, Options};
+pub use options::{Fallback, Files, Options};
 pub use problem::{Error, Remarks, Warning};

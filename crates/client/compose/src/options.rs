@@ -21,6 +21,27 @@ impl Files for Texts {
     }
 }
 
+/// The value that a running stack has for a variable.
+#[derive(Clone, Default, PartialEq)]
+pub struct Fallback {
+    /// The variable's name.
+    pub name: String,
+    /// It may be a password.
+    pub value: String,
+    /// The file that had set it, relative to the project's directory; empty for the client's environment.
+    pub file: String,
+    /// Whether that is a service's `env_file`.
+    pub is_env_file: bool,
+    /// Whether Git tracked that file. If it is there without the variable, a commit has removed that.
+    pub is_committed: bool,
+}
+
+impl std::fmt::Debug for Fallback {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Fallback({})", self.name)
+    }
+}
+
 /// The settings from the command line and the environment. `COMPOSE_*` variables supply those that are not given.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
@@ -44,6 +65,8 @@ pub struct Options {
     pub is_stack: bool,
     /// Whether the stack's files were written for Compose, so that nobody expects what Docker's stacks would do.
     pub is_protected: bool,
+    /// In a protected stack, the values for variables that the client lacks.
+    pub fallbacks: Vec<Fallback>,
     /// Whether the command only acts on existing containers. A missing `env_file` or `label_file` is then a warning.
     pub existing_only: bool,
     /// Leaves variables as they are written, for [`merged`](crate::merged).

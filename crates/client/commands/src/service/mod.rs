@@ -28,7 +28,7 @@ pub use create::CreateArgs;
 pub use logs::{LogFlags, LogsArgs, logs_of_removed};
 pub use merged_logs::{NewServices, logs_of_all};
 pub use promote::PromoteArgs;
-pub use reach::ReachCommand;
+pub use reach::{ReachCommand, has_no_file};
 pub use revisions::{HistoryArgs, RollbackArgs, revision_cells};
 pub use running::{RebalanceArgs, RestartArgs, RunArgs};
 pub use update::UpdateArgs;

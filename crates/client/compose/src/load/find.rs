@@ -1,5 +1,8 @@
 //! A project's files, variables and name.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
 use super::{Loader, text, text_if_any};
 use crate::dotenv::Dialect;
 use crate::interpolate::expand;
@@ -68,6 +71,8 @@ impl Loader<'_> {
                 (None, None) => here.clone(),
             };
         self.project.environment = options.environment.clone();
+        let supplied = self.project.inputs.supplied.iter();
+        (self.project.environment).extend(supplied.map(|it| (it.name.clone(), it.value.clone())));
         let env_files = self.given_or(&options.env_files, "COMPOSE_ENV_FILES", ",");
         let env_files: Vec<String> = env_files.iter().map(|it| join(here, it)).collect();
         let start = directory_of(&options.files);
@@ -79,6 +84,10 @@ impl Loader<'_> {
             } else {
                 local(here, &file)?
             });
+        }
+        if options.is_protected {
+            self.project.inputs.names_files = !self.project.files.is_empty();
+            self.project.inputs.working_directory.clone_from(here);
         }
         if self.project.files.is_empty() {
             self.project.files = self.search(&start)?;
@@ -111,11 +120,16 @@ impl Loader<'_> {
             self.setting("COMPOSE_DISABLE_ENV_FILE"),
             Some("1" | "true" | "True" | "TRUE")
         );
-        let look_up = |name: &str| outer.get(name).cloned();
+        let asked = RefCell::new(BTreeSet::new());
+        let look_up = |name: &str| {
+            asked.borrow_mut().insert(name.to_owned());
+            outer.get(name).cloned()
+        };
         let mut reader = dotenv::Reader {
             outer: &look_up,
             warnings: &mut self.warnings,
             values: Texts::new(),
+            names: BTreeSet::new(),
             dialect: match self.options.compares_with_docker() {
                 true => Dialect::StackVariables,
                 false => Dialect::Compose,
@@ -144,6 +158,13 @@ impl Loader<'_> {
             }
             read.push(default);
         }
+        for name in asked
+            .take()
+            .iter()
+            .filter(|it| !reader.values.contains_key(*it))
+        {
+            (self.project.inputs).note(self.options, &[], (name, outer.get(name)), true);
+        }
         reader.values.extend(outer.clone());
         Ok((reader.values, read))
     }
@@ -158,6 +179,8 @@ impl Loader<'_> {
                     let message =
                         "ignored: a stack uses it only when it is named with -c".to_owned();
                     self.warnings.push(Warning { about, message });
+                    self.project.inputs.unread_override =
+                        more.filter(|_| self.options.is_protected);
                     return Ok(vec![file]);
                 }
                 return Ok([file].into_iter().chain(more).collect());

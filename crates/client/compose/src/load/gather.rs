@@ -140,6 +140,10 @@ impl Loader<'_> {
         let is_raw = self.options.no_interpolation;
         document.walk(&[], &mut |path, node| {
             if let Some(text) = node.text().filter(|it| !is_raw && it.contains('$')) {
+                if self.options.is_protected {
+                    let text = (text, &node.location);
+                    (self.project.inputs).note_text(self.options, path, text, variables);
+                }
                 let text = expand(
                     text,
                     &|name| variables.get(name).cloned(),

@@ -9,6 +9,7 @@ mod defaults;
 mod find;
 mod gather;
 mod ignored;
+mod inputs;
 mod long;
 mod merge;
 mod own_keys;
@@ -114,6 +115,13 @@ impl<'a> Loader<'a> {
 
     fn tree(&mut self) -> Result<Node, Error> {
         self.find()?;
+        // A file of variables may use the others.
+        if self.choose_fallbacks() {
+            let supplied = std::mem::take(&mut self.project).inputs.supplied;
+            self.project.inputs.supplied = supplied;
+            self.warnings.clear();
+            self.find()?;
+        }
         self.warn_of_ignored_variables();
         let documents = self.documents(&self.project.files.clone())?;
         self.name(&documents)?;

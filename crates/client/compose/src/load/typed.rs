@@ -1,5 +1,8 @@
 //! Converts the tree to the model: names, implied settings, profiles, and env and label files.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
 use super::{Loader, text, text_if_any};
 use crate::paths::join;
 use crate::problem::suggestion;
@@ -138,7 +141,19 @@ impl Loader<'_> {
             .included
             .get(&path)
             .map_or(&self.project.environment, |it| it);
+        let (options, inputs) = (self.options, &mut self.project.inputs);
+        let at = ["services", name, "environment"];
+        for (name, value) in &service.environment {
+            // A variable without a value has got the client's.
+            if value.as_ref() == variables.get(name) && !inputs.variables.contains_key(name) {
+                inputs.note(options, &at, (name, value.as_ref()), true);
+            }
+        }
+        let asked = RefCell::new(BTreeSet::new());
+        // Each variable of an env file, with the last file that has set it.
+        let mut sources = Texts::new();
         let outer = |name: &str| {
+            asked.borrow_mut().insert(name.to_owned());
             variables
                 .get(name)
                 .or_else(|| service.environment.get(name)?.as_ref())
@@ -149,6 +164,7 @@ impl Loader<'_> {
                 outer: &outer,
                 warnings: &mut self.warnings,
                 values: Texts::new(),
+                names: BTreeSet::new(),
                 dialect: match self.options.compares_with_docker() && key == "env_file" {
                     true => dotenv::Dialect::StackEnvFile(&self.options.environment),
                     false => dotenv::Dialect::Compose,
@@ -161,7 +177,13 @@ impl Loader<'_> {
             } in files
             {
                 let file = join(&self.project.directory, &file);
+                let is_noted = options.is_protected && key == "env_file";
+                let fallbacks = Vec::from_iter(options.fallbacks.iter().filter(|it| {
+                    is_noted && it.is_env_file && join(&self.project.directory, &it.file) == file
+                }));
+                let is_missing = is_noted && self.files.read(&file) == Ok(None);
                 let text = match required {
+                    _ if is_missing && !fallbacks.is_empty() => Ok(String::new()),
                     Some(false) => text_if_any(self.files, &file).map(Option::unwrap_or_default),
                     _ if self.options.existing_only => text(self.files, &file).or_else(|why| {
                         Remarks::new(&path, reader.warnings).warn(key, why.to_string());
@@ -175,10 +197,26 @@ impl Loader<'_> {
                         .error(&format!("{path}.{key}"), why)
                 })?;
                 reader.read(&file, &text, format == "raw")?;
+                if !is_noted {
+                    continue;
+                }
+                let mut names = std::mem::take(&mut reader.names);
+                for fallback in fallbacks
+                    .into_iter()
+                    .filter(|it| is_missing || !it.is_committed)
+                {
+                    if names.insert(fallback.name.clone()) {
+                        (reader.values).insert(fallback.name.clone(), fallback.value.clone());
+                        inputs.supplied.push(fallback.clone());
+                    }
+                }
+                sources.extend(names.iter().map(|it| (it.clone(), file.clone())));
+                let noted = inputs.env_files.entry(file).or_default();
+                noted.extend(names.into_iter().map(|it| (it, String::new())));
             }
             Ok::<_, Error>(reader.values)
         };
-        let variables = read("env_file", env_files)?;
+        let values = read("env_file", env_files)?;
         let labels = read(
             "label_file",
             label_files
@@ -189,7 +227,16 @@ impl Loader<'_> {
                 })
                 .collect(),
         )?;
-        for (name, value) in variables {
+        for name in asked.take().iter().filter(|it| !values.contains_key(*it)) {
+            inputs.note(options, &at, (name, variables.get(name)), true);
+        }
+        for (variable, file) in sources {
+            if !service.environment.contains_key(&variable) {
+                let noted = inputs.env_files.entry(file).or_default();
+                noted.insert((variable, name.to_owned()));
+            }
+        }
+        for (name, value) in values {
             service.environment.entry(name).or_insert(Some(value));
         }
         for (name, value) in labels {

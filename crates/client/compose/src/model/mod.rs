@@ -7,11 +7,13 @@
 //! [`Warning`](crate::Warning).
 
 mod deploy;
+mod inputs;
 mod parts;
 mod project;
 mod service;
 
 pub use deploy::*;
+pub use inputs::*;
 pub use parts::*;
 pub use project::*;
 pub use service::*;

@@ -39,6 +39,8 @@ pub struct Project {
     pub relative_binds: Texts,
     /// In a stack, each service's `network_mode` as it was written.
     pub network_modes: Texts,
+    /// In a protected stack, what it takes from the client.
+    pub inputs: Inputs,
     /// The top-level extensions.
     pub extensions: Extensions,
 }

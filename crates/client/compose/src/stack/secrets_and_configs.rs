@@ -56,6 +56,21 @@ pub struct WantedSecretOrConfig {
     pub spec: SecretSpec,
     /// Whether the object must already exist. It then has no data here.
     pub is_external: bool,
+    /// The name of the version to use, if the content here is incomplete.
+    pub version: Option<String>,
+}
+
+/// The number of the version `name` of the object whose first version is `first`.
+fn number(name: &str, first: &str) -> Option<u32> {
+    if name == first {
+        return Some(1);
+    }
+    let stem = first.get(..STEM_BYTES).unwrap_or(first);
+    name.strip_prefix(stem)?.strip_prefix(".v")?.parse().ok()
+}
+
+pub(super) fn is_version_of(name: &str, first: &str) -> bool {
+    number(name, first).is_some()
 }
 
 impl WantedSecretOrConfig {
@@ -76,18 +91,8 @@ impl WantedSecretOrConfig {
             it.spec.name == *name || (self.owns(it) && it.spec.labels.get(VERSION_OF) == Some(name))
         };
         let mut versions: Vec<&Secret> = all.iter().filter(is_one).collect();
-        versions.sort_by_key(|it| std::cmp::Reverse(self.number(&it.spec.name)));
+        versions.sort_by_key(|it| std::cmp::Reverse(number(&it.spec.name, name)));
         versions
-    }
-
-    fn number(&self, name: &str) -> Option<u32> {
-        if name == self.spec.name {
-            return Some(1);
-        }
-        name.strip_prefix(self.stem())?
-            .strip_prefix(".v")?
-            .parse()
-            .ok()
     }
 
     /// The spec of the version with this name.
@@ -104,7 +109,7 @@ impl WantedSecretOrConfig {
 
     /// The spec of the next version after those named in `taken`.
     pub fn next<'a>(&self, taken: impl Iterator<Item = &'a str>) -> SecretSpec {
-        match taken.filter_map(|name| self.number(name)).max() {
+        match taken.filter_map(|name| number(name, &self.spec.name)).max() {
             Some(last) => self.named(&format!("{}.v{}", self.stem(), u64::from(last) + 1)),
             None => self.spec.clone(),
         }
@@ -173,6 +178,7 @@ pub(super) fn convert(
                     kind,
                     spec,
                     is_external: external,
+                    version: None,
                 }),
             }
         }

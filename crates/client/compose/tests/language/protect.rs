@@ -1,5 +1,7 @@
 //! `--protect` and `--https`.
 
+mod later_data;
+mod later_settings;
 mod swarm;
 
 use compose::stack::protect::{anonymous_volume, directory_volume};
@@ -86,7 +88,9 @@ fn data_of_the_client_is_never_uploaded_unasked() {
         "readme=text",
     ]);
     let both = [service("db", "./data:/data"), service("web", "'.:/app:ro'")].join(",");
-    swarm.deploy(&both, "--protect").unwrap();
+    swarm
+        .deploy(&both, "--protect --omit=compose.yaml")
+        .unwrap();
     let settings = "/data [app.example.ini=template app.ini=copy cache/ db.sample=text]";
     assert_eq!(swarm.mounts("db"), ["/data app_dir.data", settings]);
     assert_eq!(
@@ -131,7 +135,7 @@ fn data_of_the_client_is_never_uploaded_unasked() {
 #[test]
 fn without_git_the_user_decides_once() {
     let mut swarm = Swarm::with(&["conf/a=1", "data/b=2"]);
-    swarm.disk.tracked = None;
+    swarm.disk.git = None;
     let db = service("db", "./conf:/conf, ./data:/data, ./new:/new");
     let refusal = swarm.deploy(&db, "--protect").unwrap_err();
     has(&refusal, "`--upload ./conf`");
@@ -162,7 +166,7 @@ fn a_running_service_never_loses_its_data_to_a_new_volume() {
             "./data:/data",
             "starling volume export app_named | starling volume import --label com.docker.stack.namespace=app app_dir.data",
         ),
-        ("/data", "/data", "--empty app_db.at.data"),
+        ("/data", "/data", "--accept app_db.at.data"),
     ];
     for (before, after, cure) in changes {
         let mut swarm = Swarm::with(&[]);
@@ -185,7 +189,7 @@ fn a_running_service_never_loses_its_data_to_a_new_volume() {
     let renamed = service("db", "./db:/data");
     has(
         &swarm.deploy(&renamed, "--protect").unwrap_err(),
-        "no service mounts volume app_dir.data",
+        "not the data in volume app_dir.data",
     );
     swarm.deploy(&renamed, "--protect --empty=./db").unwrap();
 }
@@ -203,12 +207,14 @@ fn a_mount_keeps_its_kind_whatever_the_next_client_has() {
         swarm.mounts("tool")[..2],
         ["/all app_dir.data", "/all/db app_dir.data.db"]
     );
+    // Without a record, nothing says which files the service has.
+    swarm.facts.swarm.record = None;
     let writable = service("db", "./conf:/conf, ./data/db:/db");
     has(
         &swarm.deploy(&writable, "").unwrap_err(),
         "would now get a volume",
     );
-    swarm.disk.tracked = None;
+    swarm.disk.git = None;
     has(
         &swarm.deploy(&db, "").unwrap_err(),
         "deploy from a checkout",
@@ -216,7 +222,7 @@ fn a_mount_keeps_its_kind_whatever_the_next_client_has() {
     swarm.disk.files.clear();
     has(
         &swarm.deploy(&db, "").unwrap_err(),
-        "./conf: it does not exist here",
+        "this checkout lacks ./conf,",
     );
 }
 
@@ -415,9 +421,9 @@ fn no_other_change_of_a_mount_starts_a_running_service_empty() {
             "",
             "./data/db:/db",
             "./data/db:/db",
-            "db.volumes: ./data/db: the running service has data at /db, and would start without it. To bring it along, stop it, and run `ssh HOST tar -C /ann/app/data/ -c",
+            "`ssh HOST tar -C /ann/app/data -c",
         ),
-        ("", "/srv/db:/db", "named:/db", "`--empty app_named`"),
+        ("", "/srv/db:/db", "named:/db", "`--accept app_named`"),
         (
             "--protect",
             "./db:/db",
@@ -428,7 +434,7 @@ fn no_other_change_of_a_mount_starts_a_running_service_empty() {
             "--protect",
             "./data/db:/db",
             "./data/pg:/db",
-            "put it into ./pg of volume app_dir.data",
+            "copy it to ./pg of volume app_dir.data",
         ),
     ] {
         let mut swarm = Swarm::with(&[]);
@@ -471,7 +477,7 @@ fn a_deploy_that_is_repeated_changes_nothing() {
         .insert("/ann/app/conf/".into(), String::new());
     has(
         &swarm.deploy(&service("db", binds), "").unwrap_err(),
-        "./conf/key does not exist here",
+        "this checkout lacks ./conf/key,",
     );
 }
 

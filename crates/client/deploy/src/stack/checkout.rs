@@ -1,46 +1,34 @@
 //! The client's disk and Git, for `--protect`.
 
-use std::cell::{OnceCell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Stdio;
 
-use compose::stack::protect::{Checkout, Entry, FileKind};
+use compose::stack::protect::{Checkout, Entry, FileKind, Repository};
 use notation::mounts::{ARCHIVE_ROOT, MAX_PACKED_BYTES};
+
+use super::git;
 
 /// The files of a project.
 pub(super) struct ProjectFiles<'a> {
     directory: &'a str,
-    is_in_git: OnceCell<bool>,
-    /// Git's answers, by directory.
-    tracked: RefCell<BTreeMap<String, BTreeSet<String>>>,
+    repository: OnceCell<Result<Option<Repository>, String>>,
 }
 
 impl<'a> ProjectFiles<'a> {
     pub(super) fn of(directory: &'a str) -> Self {
         ProjectFiles {
             directory,
-            is_in_git: OnceCell::new(),
-            tracked: RefCell::default(),
+            repository: OnceCell::new(),
         }
     }
+}
 
-    /// The files below `directory` that Git tracks; none if it fails.
-    fn ask_git(&self, directory: &str) -> BTreeSet<String> {
-        let list = || {
-            let mut git = super::source::command(directory);
-            git.args(["ls-files", "-z", "--recurse-submodules"]);
-            let output = git.stderr(Stdio::null()).output().ok();
-            let listed = output.filter(|it| it.status.success()).map(|it| it.stdout);
-            let listed = String::from_utf8_lossy(&listed.unwrap_or_default()).into_owned();
-            listed.split_terminator('\0').map(str::to_owned).collect()
-        };
-        let mut known = self.tracked.borrow_mut();
-        known.entry(directory.into()).or_insert_with(list).clone()
-    }
+fn is_absent(err: &io::Error) -> bool {
+    matches!(err.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }
 
 fn failed(path: &str) -> impl FnOnce(io::Error) -> String {
@@ -54,7 +42,7 @@ impl Checkout for ProjectFiles<'_> {
             false => std::fs::symlink_metadata(path),
         };
         let found = match found {
-            Err(err) if err.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(err) if is_absent(&err) => return Ok(None),
             found => found.map_err(failed(path))?,
         };
         let kind = match found.file_type() {
@@ -89,10 +77,27 @@ impl Checkout for ProjectFiles<'_> {
         Ok(target.into_os_string().into_vec())
     }
 
-    fn tracked(&self, directory: &str) -> Option<BTreeSet<String>> {
-        // A repository around the project, as of a home directory, may ignore all of it.
-        let is_in_git = || !self.ask_git(self.directory).is_empty();
-        (*self.is_in_git.get_or_init(is_in_git)).then(|| self.ask_git(directory))
+    fn real(&self, path: &str) -> Result<String, String> {
+        match (std::fs::canonicalize(path), path.rsplit_once('/')) {
+            (Err(err), Some((parent, name))) if is_absent(&err) => {
+                let parent = self.real(if parent.is_empty() { "/" } else { parent })?;
+                Ok(notation::path::absolute(&parent, name))
+            }
+            (real, _) => Ok(real.map_err(failed(path))?.to_string_lossy().into_owned()),
+        }
+    }
+
+    fn repository(&self) -> Result<Option<&Repository>, String> {
+        let read = || git::repository(&self.real(self.directory)?);
+        let found = self.repository.get_or_init(read).as_ref();
+        found.map(Option::as_ref).map_err(String::clone)
+    }
+
+    fn ignored(&self, paths: &[String]) -> Result<BTreeSet<String>, String> {
+        match paths {
+            [] => Ok(BTreeSet::new()),
+            _ => (self.repository()?).map_or(Ok(BTreeSet::new()), |it| git::ignored(it, paths)),
+        }
     }
 
     fn pack(&self, entries: &[Entry]) -> Result<(Vec<u8>, usize), String> {
@@ -128,7 +133,7 @@ fn pack(entries: &[Entry]) -> io::Result<(Vec<u8>, usize)> {
     let plain = archive.into_inner()?;
     let size = plain.len();
     // Another client may compress differently, which would count as a change.
-    if size <= MAX_PACKED_BYTES {
+    if size < MAX_PACKED_BYTES {
         return Ok((plain, size));
     }
     let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());

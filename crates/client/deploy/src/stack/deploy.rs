@@ -12,6 +12,7 @@ use super::taken::{self, Taken};
 use super::{DeployArgs, about, history, label, outcome, protect, trial, warnings, write};
 use crate::project::{self, Disk, invalid};
 use api_types::stack::StackDeployResponse;
+use api_types::stack_record::StackRecord;
 use api_types::standby::STANDBY_LABEL;
 use client::{Error, Result};
 use console::session::{Session, object};
@@ -27,6 +28,7 @@ struct Prepared {
     outcomes: trial::Outcomes,
     /// The last revision.
     after: Option<u64>,
+    record: Option<StackRecord>,
 }
 
 pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<()> {
@@ -39,12 +41,7 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
 
 async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
     label(&args.stack)?;
-    let is_protected = args.protect.is_on(session, &args.stack).await;
-    let loading = compose::Options {
-        is_protected: matches!(is_protected, Ok(true)),
-        ..args.files.options(Some(&args.stack))?
-    };
-    let project = project::load(session, &loading).map_err(invalid)?;
+    let (project, is_protected) = super::load::project(session, args).await?;
     // The file may have been found in a parent directory.
     if args.files.compose_file.is_empty() {
         session
@@ -79,6 +76,7 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
         survey,
         outcomes,
         after,
+        record,
     } = loop {
         match prepare(
             session,
@@ -107,8 +105,16 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
             .console
             .line_err("The manager of the build is lost: building again.");
     };
-    let revision =
-        write::services(session, args, &stack, &survey, &outcomes, after, source).await?;
+    let revision = write::services(
+        session,
+        args,
+        &stack,
+        &survey,
+        &outcomes,
+        after,
+        (source, record),
+    )
+    .await?;
     ensure_none_is_held_back(session, &stack, &survey).await?;
     // A deploy that changes nothing has nothing to return.
     let atomic = revision.filter(|_| args.atomic && revision != after);
@@ -267,11 +273,19 @@ async fn prepare(
         }
     }
     create_shared(session, &mut survey).await?;
+    let record = report.record.and_then(|record| {
+        let record = stack::protect::completed(record, &stack.name, &survey.found);
+        if record.is_none() {
+            session.console.warn("WARNING: the stack has too many variables and mounts for a record, so the next deploy is not compared with this one");
+        }
+        record
+    });
     Ok(Some(Prepared {
         stack: own,
         survey,
         outcomes,
         after,
+        record,
     }))
 }
 

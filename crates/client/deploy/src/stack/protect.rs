@@ -9,11 +9,12 @@ use api_types::standby::STANDBY_LABEL;
 use api_types::system::Info;
 use clap::Args;
 use client::{Error, Result};
-use compose::stack::protect::{self, Facts, Https, Mode, Options, Report};
+use compose::stack::protect::{self, Facts, Https, Loss, Mode, Options, Report};
 use compose::stack::{IMAGE, Stack};
 use compose::{Project, Warning};
 use console::session::{Session, object};
 use futures_util::future::join_all;
+use notation::text::printable;
 
 use super::builds::{self, Builds};
 use super::checkout::ProjectFiles;
@@ -33,23 +34,29 @@ pub(super) struct Flags {
     /// Serve a service under this name with HTTPS. The stack remembers it; 'SERVICE=' removes its names
     #[arg(long, value_name = "SERVICE=NAME[:PORT]", value_parser = Https::parse)]
     https: Vec<Https>,
-    /// With --protect: upload all of this path as read-only settings, although it is mounted writable. The stack remembers it
+    /// With --protect: upload this path as read-only settings, although it is mounted writable, ignored by Git, or outside
+    /// of the project. The stack remembers it
     #[arg(long, value_name = "PATH")]
     upload: Vec<String>,
     /// With --protect: let the volume of this path start without its present data
     #[arg(long, value_name = "PATH")]
     empty: Vec<String>,
+    /// With --protect: do not upload this path. The stack remembers it
+    #[arg(long, value_name = "PATH")]
+    omit: Vec<String>,
+    /// With --protect: if this checkout lacks that variable, file of variables or upload, keep what the swarm has
+    #[arg(long, value_name = "NAME")]
+    pub(super) keep: Vec<String>,
+    /// With --protect: accept the loss of this name, for which a deploy was refused
+    #[arg(long, value_name = "NAME")]
+    accept: Vec<String>,
 }
 
 impl Flags {
     /// Whether the stack is protected, before its files are read.
-    pub(super) async fn is_on(&self, session: &Session, stack: &str) -> Result<bool> {
-        if let Some(mode) = self.protect {
-            return Ok(mode != Mode::Off);
-        }
-        let services: Vec<Service> = super::parts(session, "/services", stack).await?;
+    pub(super) fn is_on(&self, deployed: &[Service]) -> bool {
         let is_protected = |it: &Service| it.spec.labels.contains_key(protect::PROTECTED);
-        Ok(services.iter().any(is_protected))
+        (self.protect).map_or(deployed.iter().any(is_protected), |it| it != Mode::Off)
     }
 
     /// The flags, with those that the stack remembers.
@@ -64,6 +71,10 @@ impl Flags {
             https: self.https.clone(),
             upload: self.upload.iter().cloned().collect(),
             empty: self.empty.iter().cloned().collect(),
+            omit: self.omit.iter().cloned().collect(),
+            keep: self.keep.iter().cloned().collect(),
+            accept: self.accept.iter().cloned().collect(),
+            ..Options::default()
         };
         given.complete(project, stack, deployed).map_err(invalid)
     }
@@ -148,6 +159,33 @@ async fn images(session: &Session, stack: &Stack, builds: &Builds) -> BTreeMap<S
     all
 }
 
+/// What the swarm knows of a protected stack, and of `volumes`.
+pub(super) async fn swarm(
+    session: &Session,
+    stack: &str,
+    deployed: &[Service],
+    volumes: &str,
+) -> Result<StackProtection> {
+    let path = history::path(stack, "/protection")?;
+    let mut swarm: StackProtection = match session.client.get(&path, &[("volumes", volumes)]).await
+    {
+        // An older daemon forbids the routes that it does not know to all but admins.
+        Err(Error::Api {
+            status: 403 | 404, ..
+        }) => {
+            return Err(Error::Failed(
+                "--protect needs a manager of Starling 0.6.0 or later, and the right to deploy"
+                    .into(),
+            ));
+        }
+        answer => answer?,
+    };
+    // The record has ended with the protection.
+    let is_protected = |it: &Service| it.spec.labels.contains_key(protect::PROTECTED);
+    swarm.record.take_if(|_| !deployed.iter().any(is_protected));
+    Ok(swarm)
+}
+
 /// Applies the options to the stack. Without `--protect`, it warns where that would help.
 pub(super) async fn apply(
     session: &Session,
@@ -163,19 +201,9 @@ pub(super) async fn apply(
         ..Facts::default()
     };
     if options.mode.is_some() {
-        let path = history::path(&stack.name, "/protection")?;
-        facts.swarm = match session.client.get(&path, &[]).await {
-            // An older daemon forbids the routes that it does not know to all but admins.
-            Err(Error::Api {
-                status: 403 | 404, ..
-            }) => {
-                return Err(Error::Failed(
-                    "--protect needs a manager of Starling 0.6.0 or later, and the right to deploy"
-                        .into(),
-                ));
-            }
-            answer => answer?,
-        };
+        let volumes = project.volumes.values().map(|it| it.name.as_str());
+        let volumes = Vec::from_iter(volumes).join(",");
+        facts.swarm = swarm(session, &stack.name, deployed, &volumes).await?;
         let name = std::slice::from_ref(&stack.name);
         facts.is_disposable = !super::disposable::among(session, name).await?.is_empty();
         let info: Info = session.client.get("/info", &[]).await?;
@@ -193,8 +221,28 @@ pub(super) async fn apply(
     let (mut report, mut found) = (Report::default(), Vec::new());
     if options.mode.is_some() {
         let files = ProjectFiles::of(&project.directory);
-        report =
-            protect::apply(stack, project, options, &facts, &files, &mut found).map_err(refused)?;
+        report = protect::apply(stack, project, options, &facts, &files, &mut found)
+            .map_err(|(refusals, losses)| refused(&refusals, &losses))?;
+        let mut losses = Vec::new();
+        for loss in std::mem::take(&mut report.losses) {
+            let is_harmless = match &loss.unless_empty {
+                Some((service, path)) => {
+                    commands::service::has_no_file(session, service, path).await
+                }
+                None => false,
+            };
+            losses.extend((!is_harmless).then_some(loss));
+        }
+        if !losses.is_empty() {
+            return Err(refused(&[], &losses));
+        }
+        if !facts.swarm.keeps_records {
+            report.record = None;
+            found.push(Warning {
+                about: format!("stack {}", stack.name),
+                message: "a later deploy that lacks its variables or Compose files is not refused, until all nodes run 0.7.0 without a hold".into(),
+            });
+        }
     } else {
         protect::ensure_none_is_dropped(project, stack, deployed).map_err(invalid)?;
         if deployed.is_empty() && !is_declined {
@@ -217,12 +265,15 @@ pub(super) async fn apply(
     Ok(report)
 }
 
-fn refused(refusals: Vec<Warning>) -> Error {
-    let lines = warnings::merged(refusals.iter().map(Warning::to_string));
-    Error::Failed(format!(
-        "the stack cannot be protected, and nothing was changed:\n  {}",
-        lines.join("\n  ")
-    ))
+pub(super) fn refused(refusals: &[Warning], losses: &[Loss]) -> Error {
+    let what = match refusals {
+        [] => "this deploy would lose something",
+        _ => "the stack cannot be protected",
+    };
+    let losses = losses.iter().map(Loss::to_string);
+    let lines = losses.chain(warnings::merged(refusals.iter().map(Warning::to_string)));
+    let lines = String::from_iter(lines.map(|it| format!("\n  {}", printable(&it))));
+    Error::Failed(format!("{what}, and nothing was changed:{lines}"))
 }
 
 /// Names the option at the first deploy of a stack whose file protects none of its volumes.
@@ -243,10 +294,16 @@ fn hint(stack: &Stack, deployed: &[Service]) -> Option<Warning> {
     })
 }
 
-/// The decisions as a table, and what protects the volumes. It is empty if there are none.
+/// The decisions as a table, what protects the volumes, and what changes.
 pub(super) fn table(report: &Report) -> String {
+    let changes = String::from_iter(
+        report
+            .changes
+            .iter()
+            .map(|it| format!("{}\n", printable(it))),
+    );
     if report.decisions.is_empty() {
-        return String::new();
+        return changes;
     }
     let mut table = "SOURCE\tSERVICES\tBECOMES\n".to_owned();
     for row in &report.decisions {
@@ -258,8 +315,12 @@ pub(super) fn table(report: &Report) -> String {
             0 => named.join(", "),
             more => format!("{} and {more} more", named.join(", ")),
         };
-        table += &format!("{}\t{services}\t{}\n", row.source, row.detail);
+        table += &format!(
+            "{}\t{services}\t{}\n",
+            printable(&row.source),
+            printable(&row.detail)
+        );
     }
     let summary = String::from_iter(report.summary.iter().map(|line| format!("{line}\n")));
-    format!("{}{summary}\n", console::table::align(&table))
+    format!("{}{summary}{changes}\n", console::table::align(&table))
 }

@@ -1,6 +1,7 @@
 //! A stack's secrets and configs: finds the version that matches the files, and removes superseded versions.
 
 use client::{DRY_RUN, Error, Result};
+use notation::mounts::KEPT_FILES_LABEL;
 use notation::reason::Code;
 use std::collections::BTreeSet;
 
@@ -145,8 +146,16 @@ impl SecretsAndConfigs {
     ) -> Result<(String, String)> {
         let (kind, first) = (wanted.kind, wanted.spec.name.clone());
         let mut current = None;
+        if let Some(name) = &wanted.version {
+            let stored = object(&path(kind), name, "")?;
+            let stored: Secret =
+                (session.client.get(&stored, &[]).await).map_err(about(kind.name(), name))?;
+            return Ok((stored.spec.name, stored.id));
+        }
+        // Only the leader will have all of its content.
+        let is_complete = !wanted.spec.labels.contains_key(KEPT_FILES_LABEL);
         for version in wanted.versions(all) {
-            if current.is_none() && has_content(session, wanted, version).await? {
+            if current.is_none() && is_complete && has_content(session, wanted, version).await? {
                 current = Some(version);
             } else if wanted.owns(version) {
                 self.superseded.push((kind, version.clone()));

@@ -1,27 +1,11 @@
 //! The commit and the message that a deploy records.
 
-use std::process::Stdio;
-
 use api_types::stack::StackSource;
 use notation::release::MAX_MESSAGE_CHARS;
 use tokio::process::Command;
 
-/// Git, without the hooks and locks that a query does not need.
-pub(super) fn command(directory: &str) -> std::process::Command {
-    let mut git = std::process::Command::new("git");
-    git.args([
-        "--no-optional-locks",
-        "-c",
-        "core.fsmonitor=false",
-        "-C",
-        directory,
-    ]);
-    git.stdin(Stdio::null());
-    git
-}
-
 async fn git(directory: &str, arguments: &[&str]) -> Option<String> {
-    let mut git = Command::from(command(directory));
+    let mut git = Command::from(super::git::command(directory));
     git.args(arguments).kill_on_drop(true);
     let output = git.output().await.ok().filter(|it| it.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())

@@ -215,6 +215,7 @@ fn json(
         "Stack": args.stack,
         "Decisions": found.report.decisions,
         "Summary": found.report.summary,
+        "Differences": found.report.changes,
         "Warnings": ([found.warnings, notes].concat()),
         "Changes": Vec::from_iter(builds.chain(networks).chain(secrets).chain(removed).chain(services)),
         "Worse": found.worse,

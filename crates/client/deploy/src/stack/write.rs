@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use api_types::service::{ServiceSpec, ServiceUpdateResponse};
 use api_types::stack::{StackDeployRequest, StackDeployResponse, StackServiceWrite, StackSource};
+use api_types::stack_record::StackRecord;
 use api_types::starling::DryRunPlan;
 use api_types::swarm_images::{BUILT_IMAGE, IMAGE_ID, ImageNote, RESOLVE_IMAGE};
 use compose::stack::{self, DeployPlan, IMAGE, Stack, Step};
@@ -50,7 +51,7 @@ pub(super) async fn services(
     survey: &Survey,
     outcomes: &Outcomes,
     after: Option<u64>,
-    source: Option<StackSource>,
+    (source, stack_record): (Option<StackSource>, Option<StackRecord>),
 ) -> Result<Option<u64>> {
     // Plan again, now that all IDs are known.
     let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
@@ -62,7 +63,7 @@ pub(super) async fn services(
             .map(|it| &it.spec)
             .filter(|it| outcomes.contains_key(&it.name));
         let mut request = request(session, args, survey, &plan, changed, after)?;
-        request.source = source;
+        (request.source, request.record) = (source, stack_record);
         recorded = record(session, args, &request, &[]).await?;
     }
     if let Some(why) = plan.needs_revision.as_ref().filter(|_| recorded.is_none()) {
@@ -175,6 +176,7 @@ fn request<'a>(
         },
         atomic: args.atomic,
         source: None,
+        record: None,
         timeout: args.timeout.unwrap_or(0),
     })
 }

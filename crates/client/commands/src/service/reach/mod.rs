@@ -1,9 +1,12 @@
 //! Container commands for tasks on any host. A manager forwards the requests.
 
 mod every;
+mod files;
 mod one_off;
 mod port_forward;
 mod target;
+
+pub use files::has_no_file;
 
 use crate::container::attach::{self, AttachFlags};
 use crate::container::copy::{CopyEndpoint, CopyFlags, copy_in, copy_out};

@@ -1,5 +1,6 @@
 //! Replaces the binds of the client's paths: settings travel as archives, and directories of data become volumes.
 
+mod sources;
 mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::mount::{Mount, VolumeOptions};
 use api_types::service::ServiceSpec;
 use notation::mounts::{
-    ARCHIVE_MODE, DIRECTORY_LABEL, DISPOSABLE_MOUNTS_LABEL, MAX_ARCHIVE_BYTES, MAX_ARCHIVE_MOUNTS,
+    ARCHIVE_MODE, DIRECTORY_LABEL, DISPOSABLE_MOUNTS_LABEL, MAX_ARCHIVE_MOUNTS,
     MAX_TASK_ARCHIVE_BYTES, SHARED_MOUNTS_LABEL, has_user_files,
 };
 
@@ -24,7 +25,7 @@ struct Binds<'a, 'w> {
     /// The directories that are volumes.
     roots: BTreeSet<BindSource>,
     /// By the source's path. Many services may mount it.
-    archives: BTreeMap<String, Result<Packed, String>>,
+    archives: BTreeMap<String, Packed>,
     secrets: Vec<WantedSecretOrConfig>,
 }
 
@@ -43,9 +44,6 @@ pub(super) fn convert(work: &mut Work<'_>, stack: &mut Stack, checkout: &dyn Che
         for mount in std::mem::take(&mut container(spec).mounts) {
             let place = places.get(&mount.source);
             if !is_converted(spec, &mount, &place) {
-                if let Err(why) = volumes::check_named(binds.work, spec, &mount) {
-                    binds.work.refuse(spec, "volumes", why);
-                }
                 binds.keep(spec, mount);
                 continue;
             }
@@ -71,7 +69,6 @@ pub(super) fn convert(work: &mut Work<'_>, stack: &mut Stack, checkout: &dyn Che
             format!("node {outdated} is too old for the files of a project: upgrade it first");
         work.refuse(spec, "volumes", why);
     }
-    volumes::ensure_none_is_missed(work, stack, &roots);
     stack.secrets_and_configs.extend(secrets);
 }
 
@@ -116,17 +113,27 @@ impl Binds<'_, '_> {
         for spec in &stack.services {
             for mount in mounts(spec) {
                 let place = places.get(&mount.source);
-                let is_uploaded = self.work.options.upload.contains(&place.shown);
-                if !is_converted(spec, mount, &place) || is_uploaded {
+                let options = self.work.options;
+                let is_decided =
+                    [&options.upload, &options.omit].map(|it| it.contains(&place.shown));
+                if !is_converted(spec, mount, &place) || is_decided.contains(&true) {
                     continue;
                 }
                 let exists = |it: &BindSource| self.work.known.contains(&it.volume(&stack.name));
-                self.roots.extend(place.outwards().filter(exists));
+                // `--empty` has once taken a file for a directory.
+                let is_file = self.kind(&place) == Ok(Some(FileKind::File));
+                let outwards = place
+                    .outwards()
+                    .skip(usize::from(is_file && place.is_local()));
+                self.roots.extend(outwards.filter(exists));
                 let is_written = !mount.read_only || self.has_disabled_writer(&place);
                 let is_data = match self.kind(&place) {
                     _ if !place.is_local() => self.may_be_empty(&place),
                     Ok(Some(kind)) => kind == FileKind::Directory,
-                    Ok(None) => self.may_be_empty(&place) || !looks_like_file(&place),
+                    Ok(None) => {
+                        self.may_be_empty(&place)
+                            || !(looks_like_file(&place) || self.is_expected(&place))
+                    }
                     Err(_) => false,
                 };
                 new.extend((is_data && is_written).then_some(place));
@@ -150,7 +157,9 @@ impl Binds<'_, '_> {
             .flat_map(|it| &it.volumes);
         let is_setting = |path: &String| !files::is_placeholder(path);
         mounts.any(|it| it.source == place.path && !it.read_only)
-            && !(self.checkout.tracked(&place.path)).is_some_and(|all| all.iter().any(is_setting))
+            && !self
+                .tracked(place)
+                .is_ok_and(|all| all.iter().flatten().any(is_setting))
     }
 
     fn root_of(&self, place: &BindSource) -> Option<BindSource> {
@@ -185,6 +194,10 @@ impl Binds<'_, '_> {
     ) -> Result<Packed, String> {
         let (shown, target) = (&place.shown, &mount.target);
         let word = quoted(shown);
+        if self.work.options.omit.contains(shown) {
+            self.leave_out(spec, place, "left out, as --omit has said");
+            return Ok(Packed::default());
+        }
         let is_uploaded = self.work.options.upload.contains(shown);
         let root = self.root_of(place).filter(|_| !is_uploaded);
         if !place.is_local() && !is_uploaded {
@@ -193,6 +206,11 @@ impl Binds<'_, '_> {
                 None if mount.read_only => {
                     self.keep(spec, mount.clone());
                     self.mount_inner(spec, &mount, place)?;
+                }
+                None if looks_like_file(place) => {
+                    return Err(format!(
+                        "each host would have its own file there. To upload it from this computer, read-only, add `--upload {word}`; if each host has it, write `ro`; if it is a directory, add `--empty {word}` for a new volume"
+                    ));
                 }
                 None => {
                     let key = super::key_of(self.work.project, spec);
@@ -207,23 +225,27 @@ impl Binds<'_, '_> {
         let had_files = self.had_files(spec, target);
         let had_volume =
             (self.work.deployed_mount(spec, target)).is_some_and(|it| it.kind == "volume");
-        if !may_be_empty {
-            self.ensure_none_is_gone(spec, place, had_files && kind.is_none())?;
-        }
+        let is_expected = kind.is_none() && !may_be_empty && self.is_expected(place);
         let is_file = kind == Some(FileKind::File);
         let is_data = is_file
             && (!mount.read_only || root.is_some())
-            && !(is_uploaded || self.is_tracked(place))
-            && !files::is_text(&self.checkout.content(&place.path, MAX_ARCHIVE_BYTES)?);
+            && !is_uploaded
+            && !(had_files && root.is_none())
+            && self.is_data(place)?;
         let is_missing_file =
             kind.is_none() && (is_uploaded || looks_like_file(place)) && !may_be_empty;
         // A file is a part of a volume only if that has it already, since a missing subpath becomes a directory.
         let is_part = |root: &BindSource| match is_file {
             true => had_volume || (is_data && self.exists(root)),
-            false => !is_missing_file || self.exists(root),
+            false => !is_expected && (!is_missing_file || self.exists(root)),
         };
         if let Some(root) = root.filter(is_part) {
-            if had_files && !had_volume && !may_be_empty {
+            // Without a complete record, nothing tells which of its files would stay behind.
+            let is_known = self
+                .earlier(spec, &mount, place)
+                .is_some_and(|it| !it.is_partial);
+            let is_known = is_known && !is_file && self.tracked(place)?.is_some();
+            if had_files && !had_volume && !may_be_empty && !is_known {
                 return Err(format!(
                     "the service has it read-only from an earlier deploy, and would now get a volume: add `--upload {word}` to keep that, or `--empty {word}`"
                 ));
@@ -235,13 +257,13 @@ impl Binds<'_, '_> {
             }
             self.mount_volume(spec, &mount, place, &root)?;
             return match kind {
-                Some(FileKind::Directory) => self.mount_settings(spec, &mount, place, &root),
+                Some(FileKind::Directory) | None => self.mount_settings(spec, &mount, place, &root),
                 _ => Ok(Packed::default()),
             };
         }
-        if is_missing_file && !self.was_absent(spec, place) {
+        if is_missing_file && !is_expected && !self.was_absent(spec, place) {
             return Err(format!(
-                "it does not exist: create it, or add `--empty {word}` if it is a directory"
+                "it does not exist: create it, or leave the mount out with `--omit {word}`; only if it is a directory, add `--empty {word}`"
             ));
         }
         if is_data {
@@ -250,18 +272,13 @@ impl Binds<'_, '_> {
                 join(target, "..")
             ));
         }
-        let packed = self.mount_whole(spec, &mount, place, kind.is_some())?;
+        let packed = self.mount_whole(spec, &mount, place, kind)?;
         self.mount_inner(spec, &mount, place)?;
         Ok(packed)
     }
 
     fn exists(&self, root: &BindSource) -> bool {
         (self.work.known).contains(&root.volume(&self.work.project.name))
-    }
-
-    fn is_tracked(&self, file: &BindSource) -> bool {
-        let (directory, name) = file.path.rsplit_once('/').unwrap_or_default();
-        (self.checkout.tracked(directory)).is_some_and(|all| all.contains(name))
     }
 
     /// Mounts `place` as a part of the volume of `root`.
@@ -287,8 +304,6 @@ impl Binds<'_, '_> {
             }),
             ..Mount::default()
         };
-        let flag = if self.may_be_empty(root) { root } else { place };
-        volumes::check(self.work, spec, &mount, &flag.shown, false)?;
         volumes::add(self.work, spec, mount, &root.shown);
         self.mount_inner(spec, bind, place)
     }

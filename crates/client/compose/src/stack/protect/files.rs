@@ -1,10 +1,13 @@
 //! Reads the client's files that travel with a revision.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use notation::mounts::{
     MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_ARCHIVE_MOUNTS, WRITABLE_DIRECTORY,
 };
+
+use super::git::Repository;
+use super::places::below;
 
 /// The files with which Git keeps a directory. A database may refuse a directory that has one.
 const PLACEHOLDERS: [&str; 5] = [".gitkeep", ".gitignore", ".keep", ".placeholder", ".empty"];
@@ -12,8 +15,12 @@ const PLACEHOLDERS: [&str; 5] = [".gitkeep", ".gitignore", ".keep", ".placeholde
 const TEMPLATE_WORDS: [&str; 5] = ["example", "sample", "dist", "template", "default"];
 /// The first bytes of an SQLite database, which is data even if Git tracks it.
 const SQLITE: &[u8] = b"SQLite format 3\0";
-/// The untracked files that a message names. A directory of data may have millions.
-pub(super) const MAX_NAMED: usize = 3;
+/// The endings of other databases' files.
+const DATABASES: [&str; 6] = ["db", "rdb", "aof", "mdb", "bolt", "duckdb"];
+/// The first bytes of what a checkout has in place of a file that Git LFS has not fetched.
+const POINTER: &[u8] = b"version https://git-lfs.github.com/spec/";
+/// The files that stay behind, and of which a deploy takes note. A directory of data may have millions.
+const MAX_LEFT: usize = 64;
 
 /// The type of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,8 +58,12 @@ pub trait Checkout {
     fn content(&self, path: &str, limit: usize) -> Result<Vec<u8>, String>;
     /// What a link points to.
     fn link(&self, path: &str) -> Result<Vec<u8>, String>;
-    /// The files below `directory` that Git tracks, relative to it. `None` if Git does not know the project.
-    fn tracked(&self, directory: &str) -> Option<BTreeSet<String>>;
+    /// The path with its links resolved, as far as it exists.
+    fn real(&self, path: &str) -> Result<String, String>;
+    /// The project's repository; `None` if it has none. An error has what Git has said.
+    fn repository(&self) -> Result<Option<&Repository>, String>;
+    /// Those of `paths` that Git would ignore, if it did not track them. They are real, and need not exist.
+    fn ignored(&self, paths: &[String]) -> Result<BTreeSet<String>, String>;
     /// The archive of [`notation::mounts::ARCHIVE_MODE`], and its size without compression. Equal entries give equal bytes.
     fn pack(&self, entries: &[Entry]) -> Result<(Vec<u8>, usize), String>;
 }
@@ -69,46 +80,112 @@ pub(super) fn is_placeholder(path: &str) -> bool {
     PLACEHOLDERS.contains(&path.rsplit('/').next().unwrap_or_default())
 }
 
-fn inside(directory: &str, name: &str) -> String {
+pub(super) fn inside(directory: &str, name: &str) -> String {
     match (directory, name) {
         ("", name) | (name, "") => name.to_owned(),
         _ => format!("{directory}/{name}"),
     }
 }
 
-/// The entries of one archive, within the limits.
-struct Reader<'a> {
-    checkout: &'a dyn Checkout,
-    source: &'a str,
-    entries: Vec<Entry>,
+/// The source of a bind, and what is decided about its files. All paths in it are relative to the source.
+pub(super) struct Source<'a> {
+    pub(super) checkout: &'a dyn Checkout,
+    /// Absolute, and without links.
+    pub(super) path: String,
+    /// `None` without Git.
+    pub(super) tracked: Option<BTreeSet<String>>,
+    /// The files that the running services have.
+    pub(super) uploaded: BTreeSet<String>,
+    /// The paths of `--upload` in this deploy.
+    pub(super) included: Vec<String>,
+    /// The paths of `--omit`.
+    pub(super) omitted: Vec<String>,
+    /// The permissions that Git leaves out in this checkout.
+    pub(super) umask: u32,
+}
+
+/// The result of reading a source.
+#[derive(Default)]
+pub(super) struct Found {
+    /// Each directory precedes what it has.
+    pub(super) entries: Vec<Entry>,
+    /// The paths that Git ignores, and about which nobody has decided. They are not among the entries.
+    pub(super) ignored: Vec<String>,
+    /// The files for which the checkout has only a pointer of Git LFS. They are not among the entries.
+    pub(super) pointers: Vec<String>,
+    /// In a writable directory, the first files that stay behind.
+    pub(super) left: Vec<String>,
+    /// In a writable directory, the tracked links, which cannot be mounted.
+    pub(super) links: Vec<String>,
     bytes: usize,
 }
 
-impl<'a> Reader<'a> {
-    fn new(checkout: &'a dyn Checkout, source: &'a str) -> Self {
-        let (entries, bytes) = (Vec::new(), 0);
-        Reader {
-            checkout,
-            source,
-            entries,
-            bytes,
+/// Whether `path` is one of `outer`, or lies in one.
+pub(super) fn is_within(path: &str, outer: &[String]) -> bool {
+    outer
+        .iter()
+        .any(|it| it.is_empty() || below(path, it).is_some())
+}
+
+/// Whether `all` has `path`, or something in it.
+fn has(all: &BTreeSet<String>, path: &str) -> bool {
+    let start = if path.is_empty() {
+        String::new()
+    } else {
+        format!("{path}/")
+    };
+    all.contains(path)
+        || (all.range(start.clone()..).next()).is_some_and(|it| it.starts_with(&start))
+}
+
+impl Source<'_> {
+    pub(super) fn stat(&self, path: &str) -> Result<Option<(FileKind, u32)>, String> {
+        self.checkout.stat(&inside(&self.path, path), false)
+    }
+
+    fn content(&self, path: &str, limit: usize) -> Result<Vec<u8>, String> {
+        self.checkout.content(&inside(&self.path, path), limit)
+    }
+
+    fn is_tracked(&self, path: &str) -> bool {
+        self.tracked.as_ref().is_some_and(|all| has(all, path))
+    }
+
+    /// Git knows only whether a file is executable. The other permissions are those of the checkout's umask.
+    fn mode(&self, path: &str, mode: u32) -> u32 {
+        match [0o666, 0o777]
+            .into_iter()
+            .find(|it| mode == it & !self.umask)
+        {
+            _ if self.tracked.is_some() && !self.is_tracked(path) => mode,
+            Some(all) => all & !0o022,
+            None => mode & !0o022,
         }
     }
 
-    fn add(&mut self, path: &str, kind: FileKind, mode: u32) -> Result<(), String> {
-        let whole = inside(self.source, path);
+    fn add(&self, found: &mut Found, path: &str, kind: FileKind, mode: u32) -> Result<(), String> {
+        let whole = inside(&self.path, path);
         let data = match kind {
-            FileKind::File => self.checkout.content(&whole, MAX_ARCHIVE_BYTES + 1)?,
+            FileKind::File => self.content(path, MAX_ARCHIVE_BYTES + 1)?,
             FileKind::Link => self.checkout.link(&whole)?,
             FileKind::Directory => Vec::new(),
             FileKind::Special => return Err(format!("{whole} is a socket, a pipe or a device")),
         };
-        self.bytes += data.len();
-        if self.bytes > MAX_ARCHIVE_BYTES || self.entries.len() == MAX_ARCHIVE_ENTRIES {
+        if data.starts_with(POINTER) {
+            found.pointers.push(path.into());
+            return Ok(());
+        }
+        found.bytes += data.len();
+        if found.bytes > MAX_ARCHIVE_BYTES || found.entries.len() == MAX_ARCHIVE_ENTRIES {
             return Err(too_large());
         }
+        let mode = if kind == FileKind::Link {
+            mode
+        } else {
+            self.mode(path, mode)
+        };
         let path = path.into();
-        self.entries.push(Entry {
+        found.entries.push(Entry {
             path,
             kind,
             mode,
@@ -116,32 +193,129 @@ impl<'a> Reader<'a> {
         });
         Ok(())
     }
-}
 
-/// All of a file or a directory, without Git's own files and without the content of the directories in `data`.
-pub(super) fn whole(
-    checkout: &dyn Checkout,
-    source: &str,
-    data: &[&str],
-) -> Result<Vec<Entry>, String> {
-    let (mut reader, mut open) = (Reader::new(checkout, source), vec![String::new()]);
-    while let Some(path) = open.pop() {
-        let whole = inside(source, &path);
-        let Some((kind, mode)) = checkout.stat(&whole, path.is_empty())? else {
-            continue;
-        };
-        reader.add(&path, kind, mode)?;
-        if kind == FileKind::Directory && (path.is_empty() || !data.contains(&whole.as_str())) {
-            let names = checkout.names(&whole)?.into_iter().rev();
-            let names = names.filter(|name| name != ".git");
-            open.extend(names.map(|name| inside(&path, &name)));
+    /// All of a file or a directory, without Git's own files and without the content of the directories in `data`.
+    pub(super) fn whole(&self, data: &[String]) -> Result<Found, String> {
+        let (mut found, mut open) = (Found::default(), vec![String::new()]);
+        while let Some(path) = open.pop() {
+            let Some((kind, mode)) = self.stat(&path)? else {
+                continue;
+            };
+            self.add(&mut found, &path, kind, mode)?;
+            if kind != FileKind::Directory || data.contains(&path) {
+                continue;
+            }
+            let names = self.checkout.names(&inside(&self.path, &path))?;
+            let inner = names.iter().rev().filter(|name| *name != ".git");
+            let mut inner = Vec::from_iter(inner.map(|name| inside(&path, name)));
+            inner.retain(|it| !is_within(it, &self.omitted));
+            let is_undecided = |path: &&String| {
+                let is_around = |all: &[String]| all.iter().any(|it| below(it, path).is_some());
+                self.tracked.is_some()
+                    && !(self.is_tracked(path) || has(&self.uploaded, path))
+                    && !(is_within(path, &self.included)
+                        || is_around(&self.included)
+                        || is_around(data))
+            };
+            let undecided = inner.iter().filter(is_undecided);
+            let undecided = Vec::from_iter(undecided.map(|it| inside(&self.path, it)));
+            let ignored = self.checkout.ignored(&undecided)?;
+            let ignored = inner.extract_if(.., |it| ignored.contains(&inside(&self.path, it)));
+            found.ignored.extend(ignored);
+            open.extend(inner);
         }
+        found.ignored.sort();
+        Ok(found)
     }
-    Ok(reader.entries)
+
+    /// Whether a file is one that its program writes: an empty one, a database, or a binary one that is not in Git.
+    pub(super) fn is_data(&self, path: &str) -> Result<bool, String> {
+        let content = self.content(path, MAX_ARCHIVE_BYTES)?;
+        let ending = inside(&self.path, path)
+            .rsplit('.')
+            .next()
+            .map(str::to_lowercase);
+        let is_database =
+            content.starts_with(SQLITE) || ending.is_some_and(|it| DATABASES.contains(&&*it));
+        let is_setting =
+            self.is_tracked(path) || (self.tracked.is_none() && self.uploaded.contains(path));
+        Ok(!is_text(&content) && (content.is_empty() || is_database || !is_setting))
+    }
+
+    /// Separates settings from data in a writable directory. Settings are what Git tracks, the texts that were copied from
+    /// a tracked template, and what a deploy has included.
+    pub(super) fn mixed(&self) -> Result<Found, String> {
+        let (mut found, mut wanted) = (Found::default(), BTreeMap::new());
+        let tracked = self.tracked.iter().flatten();
+        let mut candidates = BTreeSet::from_iter(tracked.clone().chain(&self.uploaded).cloned());
+        candidates.extend(tracked.filter_map(|it| copy_of(it)));
+        let mut included = BTreeSet::new();
+        for path in self.included.iter().filter(|it| !it.is_empty()) {
+            included.extend(self.files_in(path, &BTreeSet::new(), MAX_ARCHIVE_MOUNTS + 1));
+        }
+        candidates.extend(included.iter().cloned());
+        let mut taken = BTreeSet::from_iter(self.omitted.iter().cloned());
+        for path in candidates.iter().filter(|it| !is_within(it, &self.omitted)) {
+            let is_decided = || {
+                included.contains(path) || (self.uploaded.contains(path) && !self.is_tracked(path))
+            };
+            match self.stat(path.trim_end_matches('/'))? {
+                Some((FileKind::File, _)) if is_placeholder(path) => {}
+                Some((FileKind::Directory, _)) if path.ends_with('/') && self.tracked.is_none() => {
+                }
+                Some((FileKind::File, mode)) if is_decided() || !self.is_data(path)? => {
+                    wanted.insert(&path[..], (FileKind::File, mode));
+                    taken.insert(path.clone());
+                }
+                Some((FileKind::File, _)) if self.is_tracked(path) => {}
+                Some((FileKind::Link, _)) if self.is_tracked(path) => {
+                    found.links.push(path.clone());
+                    taken.insert(path.clone());
+                }
+                _ => continue,
+            }
+            let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
+            wanted.extend(parents.map(|it| (it, (FileKind::Directory, WRITABLE_DIRECTORY))));
+        }
+        if wanted.values().filter(|it| it.0 == FileKind::File).count() > MAX_ARCHIVE_MOUNTS {
+            return Err(format!(
+                "it has over {MAX_ARCHIVE_MOUNTS} files of settings: copy them into the image, and mount only the directories of data"
+            ));
+        }
+        for (path, (kind, mode)) in wanted {
+            self.add(&mut found, path, kind, mode)?;
+        }
+        found.left = self.files_in("", &taken, MAX_LEFT);
+        Ok(found)
+    }
+
+    /// The files at or below `start` that are not among `taken`, the shallowest first. What cannot be read counts as one.
+    fn files_in(&self, start: &str, taken: &BTreeSet<String>, limit: usize) -> Vec<String> {
+        let (mut found, mut open) = (Vec::new(), VecDeque::from([start.to_owned()]));
+        while let Some(path) = open.pop_front().filter(|_| found.len() < limit) {
+            let name = path.rsplit('/').next().unwrap_or_default();
+            if taken.contains(&path) || name == ".git" || PLACEHOLDERS.contains(&name) {
+                continue;
+            }
+            let names = match self.stat(&path) {
+                Ok(None) => continue,
+                Ok(Some((FileKind::Directory, _))) => {
+                    self.checkout.names(&inside(&self.path, &path)).ok()
+                }
+                _ => None,
+            };
+            match names {
+                Some(names) => open.extend(names.iter().map(|name| inside(&path, name))),
+                None if path.is_empty() => found.push(".".into()),
+                None => found.push(path),
+            }
+        }
+        found
+    }
 }
 
 /// Whether a file looks like settings. A database has zeros, and an empty file is yet to be written.
-pub(super) fn is_text(content: &[u8]) -> bool {
+fn is_text(content: &[u8]) -> bool {
     let has_mark_of_utf_16 = matches!(content, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
     !content.is_empty() && (has_mark_of_utf_16 || !content.contains(&0))
 }
@@ -153,87 +327,4 @@ fn copy_of(template: &str) -> Option<String> {
     let word = (parts.iter().skip(1)).position(|it| TEMPLATE_WORDS.contains(it))?;
     parts.remove(word + 1);
     Some(inside(directory, &parts.join("."))).filter(|_| parts != [""])
-}
-
-/// The content of a writable directory.
-pub(super) struct Mixed {
-    /// The settings, each to be mounted over the volume, and the directories to create there.
-    pub(super) entries: Vec<Entry>,
-    /// The first files that stay behind.
-    pub(super) left: Vec<String>,
-    /// The first tracked links, which cannot be mounted.
-    pub(super) links: Vec<String>,
-}
-
-/// Separates settings from data. Settings are what Git tracks, and the texts that were copied from a tracked template.
-pub(super) fn mixed(
-    checkout: &dyn Checkout,
-    source: &str,
-    tracked: &BTreeSet<String>,
-) -> Result<Mixed, String> {
-    let (mut wanted, mut links, mut taken) = (BTreeMap::new(), Vec::new(), tracked.clone());
-    let copies = tracked.iter().filter_map(|it| copy_of(it));
-    for copy in copies.filter(|it| !tracked.contains(it)) {
-        let whole = inside(source, &copy);
-        let is_file = matches!(checkout.stat(&whole, false)?, Some((FileKind::File, _)));
-        if is_file && is_text(&checkout.content(&whole, MAX_ARCHIVE_BYTES)?) {
-            taken.insert(copy);
-        }
-    }
-    let mut databases = Vec::new();
-    for path in &taken {
-        let whole = inside(source, path);
-        match checkout.stat(&whole, false)? {
-            Some((FileKind::File, _)) if is_placeholder(path) => {}
-            Some((FileKind::File, _))
-                if checkout.content(&whole, SQLITE.len())?.starts_with(SQLITE) =>
-            {
-                databases.push(path.clone());
-            }
-            Some((FileKind::File, mode)) => drop(wanted.insert(&path[..], (FileKind::File, mode))),
-            Some((FileKind::Link, _)) => links.push(path.clone()),
-            _ => continue,
-        }
-        let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
-        wanted.extend(parents.map(|it| (it, (FileKind::Directory, WRITABLE_DIRECTORY))));
-    }
-    if wanted.values().filter(|it| it.0 == FileKind::File).count() > MAX_ARCHIVE_MOUNTS {
-        return Err(format!(
-            "Git tracks over {MAX_ARCHIVE_MOUNTS} files there: copy them into the image, and mount only the directories of data"
-        ));
-    }
-    let mut reader = Reader::new(checkout, source);
-    for (path, (kind, mode)) in wanted {
-        reader.add(path, kind, mode)?;
-    }
-    links.truncate(MAX_NAMED);
-    taken.retain(|path| !databases.contains(path));
-    Ok(Mixed {
-        entries: reader.entries,
-        left: others(checkout, source, &taken),
-        links,
-    })
-}
-
-/// The first files below `source` that are not among `taken`. What cannot be read counts as one.
-fn others(checkout: &dyn Checkout, source: &str, taken: &BTreeSet<String>) -> Vec<String> {
-    let (mut found, mut open) = (Vec::new(), vec![String::new()]);
-    while let Some(path) = open.pop().filter(|_| found.len() < MAX_NAMED) {
-        let whole = inside(source, &path);
-        let name = path.rsplit('/').next().unwrap_or_default();
-        if taken.contains(&path) || name == ".git" || PLACEHOLDERS.contains(&name) {
-            continue;
-        }
-        let names = match checkout.stat(&whole, path.is_empty()) {
-            Ok(None) => continue,
-            Ok(Some((FileKind::Directory, _))) => checkout.names(&whole).ok(),
-            _ => None,
-        };
-        match names {
-            Some(names) => open.extend(names.iter().rev().map(|name| inside(&path, name))),
-            None if path.is_empty() => found.push(".".into()),
-            None => found.push(path),
-        }
-    }
-    found
 }

@@ -1,22 +1,31 @@
 //! `stack deploy --protect`: a file that was written for one host, changed so that it survives the loss of any.
 //!
-//! The stack's services remember the options in labels, so a rollback returns them too. Whether a directory is data or
+//! The stack's services remember the options in labels, and its revision has a [record](api_types::stack_record) of the
+//! rest, so a rollback returns both. `losses` compares them with what the next deploy has. Whether a directory is data or
 //! settings follows from the volumes that exist before it follows from the client's files, which differ between clients.
 
 mod binds;
 mod files;
+mod git;
 mod https;
 mod keys;
+mod losses;
 mod names;
 mod options;
 pub(super) mod places;
+mod record;
 mod standbys;
+mod variables;
 mod volumes;
 
 pub use files::{Checkout, Entry, FileKind};
+pub use git::Repository;
 pub use https::{Https, route};
+pub use losses::{Loss, keep_secrets};
 pub use names::{anonymous_volume, directory_volume};
-pub use options::{Mode, Options, PROTECTED};
+pub use options::{Mode, Options, PROTECTED, spellings};
+pub use record::completed;
+pub use variables::fallbacks;
 pub use volumes::{ensure_none_is_dropped, ensure_none_is_left};
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +34,7 @@ use api_types::image::Declared;
 use api_types::mount::Mount;
 use api_types::service::{Service, ServiceSpec};
 use api_types::stack::StackProtection;
+use api_types::stack_record::StackRecord;
 use api_types::task::ContainerSpec;
 use serde::Serialize;
 
@@ -54,7 +64,7 @@ pub struct Decision {
     pub source: String,
     /// The keys of the services that use it.
     pub services: BTreeSet<String>,
-    /// `volume`, `files`, `bind` or `route`.
+    /// `volume`, `files`, `bind`, `omitted` or `route`.
     pub kind: &'static str,
     /// The name of the volume or the secret, or the route's label.
     pub name: String,
@@ -73,6 +83,12 @@ pub struct Report {
     pub decisions: Vec<Decision>,
     /// Sentences about the default standbys and backups.
     pub summary: Vec<String>,
+    /// What the deploy would take away unasked. It must not go on with any.
+    pub losses: Vec<Loss>,
+    /// Lines that name the files, variables and ports that change.
+    pub changes: Vec<String>,
+    /// What the stack has after the deploy. It is yet to be [`completed`].
+    pub record: Option<StackRecord>,
 }
 
 /// The state of one conversion.
@@ -85,13 +101,16 @@ struct Work<'a> {
     refusals: Vec<Warning>,
     /// The volumes that exist, or that a deployed service mounts.
     known: BTreeSet<String>,
+    /// Empty if the stack has no record.
+    before: &'a StackRecord,
+    uploads: Vec<losses::Upload>,
     report: Report,
 }
 
 /// Changes the services of `stack`, which is the conversion of `project`.
 ///
 /// # Errors
-/// Fails with everything that cannot be protected, one line for each.
+/// Fails with everything that cannot be protected, one line for each, and with the losses that are known so far.
 pub fn apply(
     stack: &mut Stack,
     project: &Project,
@@ -99,10 +118,12 @@ pub fn apply(
     facts: &Facts,
     checkout: &dyn Checkout,
     warnings: &mut Vec<Warning>,
-) -> Result<Report, Vec<Warning>> {
+) -> Result<Report, (Vec<Warning>, Vec<Loss>)> {
     let mounted = facts.deployed.iter().flat_map(|it| mounts(&it.spec));
     let mounted = mounted.filter(|it| it.kind == "volume" && !it.source.is_empty());
     let known = mounted.map(|it| &it.source).chain(&facts.swarm.volumes);
+    let known = known.chain(facts.swarm.data.iter().flat_map(|it| it.hosts.keys()));
+    let none = StackRecord::default();
     let mut work = Work {
         project,
         options,
@@ -110,6 +131,8 @@ pub fn apply(
         warnings,
         refusals: Vec::new(),
         known: known.cloned().collect(),
+        before: facts.swarm.record.as_ref().unwrap_or(&none),
+        uploads: Vec::new(),
         report: Report::default(),
     };
     keys::adapt(&mut work, stack);
@@ -118,11 +141,14 @@ pub fn apply(
     volumes::tie_to_one_host(&mut work, stack);
     standbys::label(&mut work, stack);
     options.remember(stack);
+    let mut record = record::of(&work, stack, checkout);
+    losses::compare(&mut work, stack, &mut record, checkout);
     let mut report = work.report;
+    report.record = Some(record);
     (report.decisions).sort_by_key(|it| (it.kind != "volume", it.kind, it.source.clone()));
     match work.refusals.is_empty() {
         true => Ok(report),
-        false => Err(work.refusals),
+        false => Err((work.refusals, report.losses)),
     }
 }
 

@@ -1,10 +1,11 @@
 //! The options of a deploy, and the labels in which a stack remembers them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::service::Service;
 pub use notation::mounts::PROTECTED_LABEL as PROTECTED;
 
+use super::files::inside;
 use super::places::Places;
 use super::{Https, invalid};
 use crate::stack::Stack;
@@ -12,6 +13,8 @@ use crate::{Error, Project};
 
 /// The label with the paths of `--upload`, as a JSON list.
 const UPLOAD: &str = "starling.stack.upload";
+/// The same for `--omit`.
+const OMIT: &str = "starling.stack.omit";
 
 /// Which standbys a protected stack gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +64,23 @@ pub struct Options {
     pub upload: BTreeSet<String>,
     /// `--empty`: the paths and volumes that may start without data.
     pub empty: BTreeSet<String>,
+    /// The paths of `--upload` in this deploy, also those inside of a source. All that is there now is uploaded.
+    pub included: BTreeSet<String>,
+    /// `--omit`: the paths that are not uploaded.
+    pub omit: BTreeSet<String>,
+    /// `--keep`: the variables and paths for which the swarm's values stay, if this client lacks them.
+    pub keep: BTreeSet<String>,
+    /// `--accept`: the names of losses.
+    pub accept: BTreeSet<String>,
+}
+
+/// The names that a flag may mean: `.env` is `./.env`, and `./data/` is `./data`.
+pub fn spellings<'a>(names: impl IntoIterator<Item = &'a String>) -> BTreeSet<String> {
+    let all = names.into_iter().flat_map(|name| {
+        let cleaned = notation::path::clean(name);
+        [name.clone(), format!("./{cleaned}"), cleaned]
+    });
+    all.collect()
 }
 
 impl Options {
@@ -86,30 +106,51 @@ impl Options {
         if self.mode.is_none() && !(self.upload.is_empty() && self.empty.is_empty()) {
             return invalid("--upload and --empty need --protect".into());
         }
+        if self.mode.is_none()
+            && [&self.omit, &self.keep, &self.accept]
+                .iter()
+                .any(|it| !it.is_empty())
+        {
+            return invalid("--omit, --keep and --accept need --protect".into());
+        }
         let places = Places::of(project);
         let spelled = |flag: &str, path: &String| match places.find(path) {
-            Some(shown) => Ok(shown),
-            None if flag == "--empty"
+            Some((source, rest)) if rest.is_empty() || flag != "--empty" => {
+                Ok((inside(&source, &rest), rest.is_empty()))
+            }
+            _ if flag == "--empty"
                 && (path.starts_with(&format!("{}_", stack.name))
                     || project.volumes.values().any(|it| it.name == *path)) =>
             {
-                Ok(path.clone())
+                Ok((path.clone(), true))
             }
-            None => invalid(format!(
+            _ => invalid(format!(
                 "{flag} {path}: no service mounts that path; write it as in the file"
             )),
         };
-        let all = |flag, paths: &BTreeSet<String>| -> Result<BTreeSet<String>, Error> {
+        let all = |flag, paths: &BTreeSet<String>| -> Result<BTreeMap<String, bool>, Error> {
             paths.iter().map(|path| spelled(flag, path)).collect()
         };
-        (self.upload, self.empty) = (all("--upload", &self.upload)?, all("--empty", &self.empty)?);
-        if let Some(path) = self.upload.intersection(&self.empty).next() {
-            return invalid(format!("{path} has both --upload and --empty: choose one"));
+        let mut sources = all("--upload", &self.upload)?;
+        self.included = sources.keys().cloned().collect();
+        sources.retain(|_, is_source| *is_source);
+        self.upload = sources.into_keys().collect();
+        self.empty = all("--empty", &self.empty)?.into_keys().collect();
+        self.omit = all("--omit", &self.omit)?.into_keys().collect();
+        for (flag, paths) in [("--empty", &self.empty), ("--omit", &self.omit)] {
+            if let Some(path) = self.included.intersection(paths).next() {
+                return invalid(format!("{path} has both --upload and {flag}: choose one"));
+            }
         }
-        let uploaded =
-            label(UPLOAD).and_then(|text| serde_json::from_str::<Vec<String>>(text).ok());
-        let uploaded = uploaded.into_iter().flatten();
-        (self.upload).extend(uploaded.filter(|path| !self.empty.contains(path)));
+        let remembered = |key| {
+            let paths = label(key).and_then(|text| serde_json::from_str::<Vec<String>>(text).ok());
+            paths.into_iter().flatten()
+        };
+        let is_ended = |path: &String| self.empty.contains(path) || self.omit.contains(path);
+        let uploaded = Vec::from_iter(remembered(UPLOAD).filter(|path| !is_ended(path)));
+        self.upload.extend(uploaded);
+        (self.omit).extend(remembered(OMIT).filter(|path| !self.included.contains(path)));
+        (self.keep, self.accept) = (spellings(&self.keep), spellings(&self.accept));
         self.https = super::https::complete(self.https, project, deployed)?;
         Ok(self)
     }
@@ -118,9 +159,11 @@ impl Options {
         let mode = self.mode.unwrap_or(Mode::Auto).name();
         for spec in &mut stack.services {
             spec.labels.insert(PROTECTED.into(), mode.into());
-            if !self.upload.is_empty() {
-                let paths = serde_json::json!(self.upload).to_string();
-                spec.labels.insert(UPLOAD.into(), paths);
+            for (key, paths) in [(UPLOAD, &self.upload), (OMIT, &self.omit)] {
+                if !paths.is_empty() {
+                    let paths = serde_json::json!(paths).to_string();
+                    spec.labels.insert(key.into(), paths);
+                }
             }
         }
     }

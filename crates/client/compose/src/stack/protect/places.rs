@@ -80,14 +80,25 @@ impl<'a> Places<'a> {
         BindSource { path, shown }
     }
 
-    /// The spelling of the bind that a flag names.
-    pub(super) fn find(&self, text: &str) -> Option<String> {
+    /// The spelling of the bind that a flag names, and the rest of the path if it names something inside.
+    pub(super) fn find(&self, text: &str) -> Option<(String, String)> {
         let (path, cleaned) = (join(&self.0.directory, text), notation::path::clean(text));
         let mounts = self.0.services.values().flat_map(|it| &it.volumes);
         let binds = mounts.filter(|it| it.r#type == "bind");
-        let mut places = binds.map(|it| self.get(&it.source));
-        let found = places.find(|it| it.path == path || it.shown == cleaned);
-        found.map(|it| it.shown)
+        let around = binds.map(|it| self.get(&it.source)).filter_map(|it| {
+            let rest = below(&path, &it.path).or(below(&cleaned, &it.shown))?;
+            Some((it.shown, rest.to_owned()))
+        });
+        around.min_by_key(|it| it.1.len())
+    }
+}
+
+/// An absolute path as seen from `directory`: `.`, `./data` or `../shared`.
+pub(super) fn shown_from(directory: &str, path: &str) -> String {
+    match below(path, directory) {
+        Some("") => ".".into(),
+        Some(rest) => format!("./{rest}"),
+        None => upwards(directory, path),
     }
 }
 

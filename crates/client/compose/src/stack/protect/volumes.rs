@@ -1,4 +1,4 @@
-//! The volumes that a deploy adds, and the checks that none of them takes the place of data.
+//! The volumes that a deploy adds, and that a deploy without `--protect` must not drop.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +7,12 @@ use api_types::service::{Service, ServiceSpec};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use notation::mounts::{DIRECTORY_LABEL, DISPOSABLE_MOUNTS_LABEL};
 
-use super::places::{BindSource, quoted};
+use super::places::quoted;
 use super::{
     Decision, PROTECTED, Work, container, invalid, is_job, is_listed, key_of, mounts, names,
 };
 use crate::paths::join;
-use crate::stack::{IMAGE, NAMESPACE, Stack, labelled};
+use crate::stack::{Stack, labelled};
 use crate::{Error, Texts};
 
 /// Where services mount the volume that only keeps them on one host.
@@ -24,15 +24,7 @@ pub(super) fn how_to_bring(work: &Work<'_>, shown: &str, volume: &str) -> String
     format!(
         "to bring data along, first run `starling migrate --from ssh://HOST {}`, or `tar -C {word} -c . | {}`",
         work.project.name,
-        import(work, volume)
-    )
-}
-
-/// A deployer may mount only the volumes that have its stack's label.
-fn import(work: &Work<'_>, volume: &str) -> String {
-    format!(
-        "starling volume import --label {NAMESPACE}={} {volume}",
-        work.project.name
+        super::losses::import(&work.project.name, volume)
     )
 }
 
@@ -42,80 +34,6 @@ pub(super) fn was(old: &Mount) -> String {
         ("bind", source) => format!("; replaces the bind of {source}"),
         ("volume", "") | ("tmpfs", _) => format!("; replaces a temporary {}", old.kind),
         (_, source) => format!("; replaces volume {source}, which keeps its data"),
-    }
-}
-
-fn subpath(mount: &Mount) -> &str {
-    mount.volume_options.as_ref().map_or("", |it| &it.subpath)
-}
-
-/// Fails if the running service has data at the mount's target that the mount lacks, unless `--empty` has `flag`.
-/// `had_anonymous` says that its image may have put a volume there.
-pub(super) fn check(
-    work: &mut Work<'_>,
-    spec: &ServiceSpec,
-    mount: &Mount,
-    flag: &str,
-    had_anonymous: bool,
-) -> Result<(), String> {
-    let (volume, target) = (&mount.source, &mount.target);
-    let old = work.deployed_mount(spec, target);
-    let is_other = |old: &Mount| {
-        old.kind != "tmpfs" && (&old.source, subpath(old)) != (volume, subpath(mount))
-    };
-    if !old.map_or(had_anonymous, is_other) || work.options.empty.contains(flag) {
-        return Ok(());
-    }
-    let (kind, source) = old.map_or(("", ""), |it| (it.kind.as_str(), it.source.as_str()));
-    if work.known.contains(volume) && source != volume {
-        let why = format!(
-            "volume {volume} replaces what the running service has at {target}, and has only the data that was put into it"
-        );
-        work.warn(spec, "volumes", why);
-        return Ok(());
-    }
-    let (import, word) = (import(work, volume), quoted(flag));
-    // The archive must have the whole volume.
-    let whole = source
-        .strip_suffix(subpath(mount))
-        .filter(|_| kind == "bind");
-    let cure = match (whole, subpath(mount)) {
-        (Some(path), _) => format!(
-            "stop it, and run `ssh HOST tar -C {} -c . | {import}`",
-            quoted(&quoted(path))
-        ),
-        (_, "") if source.is_empty() => format!(
-            "stop its writes, and run `starling service cp {}:{target}/. - | {import}`",
-            spec.name
-        ),
-        (_, "") if source != volume => {
-            format!("stop it, and run `starling volume export {source} | {import}`")
-        }
-        (_, part) => format!(
-            "put it into ./{part} of volume {volume}, and confirm that with `--empty {word}`"
-        ),
-    };
-    Err(format!(
-        "the running service has data at {target}, and would start without it. To bring it along, {cure}; or add `--empty {word}`"
-    ))
-}
-
-/// The same for a volume that the file names. A change from one such volume to another is the user's own.
-pub(super) fn check_named(
-    work: &mut Work<'_>,
-    spec: &ServiceSpec,
-    mount: &Mount,
-) -> Result<(), String> {
-    let is_named = |it: &Mount| it.kind == "volume" && !it.source.is_empty();
-    let had_other_kind =
-        |old: &Mount| !old.read_only && (!is_named(old) || was_added(work.project, spec, old));
-    match is_named(mount)
-        && work
-            .deployed_mount(spec, &mount.target)
-            .is_some_and(had_other_kind)
-    {
-        true => check(work, spec, mount, &mount.source, false),
-        false => Ok(()),
     }
 }
 
@@ -140,41 +58,6 @@ pub(super) fn add(work: &mut Work<'_>, spec: &mut ServiceSpec, mount: Mount, sho
     let was = old.filter(|it| it.source != *volume).map(was);
     row.detail.extend(was.filter(|it| !row.detail.contains(it)));
     container(spec).mounts.push(mount);
-}
-
-/// Refuses a new volume while one of an earlier directory is unused, because the path may only have another spelling.
-pub(super) fn ensure_none_is_missed(
-    work: &mut Work<'_>,
-    stack: &Stack,
-    roots: &BTreeSet<BindSource>,
-) {
-    let all = || {
-        stack
-            .services
-            .iter()
-            .flat_map(|spec| mounts(spec).iter().map(move |it| (spec, it)))
-    };
-    let prefix = names::directory_prefix(&stack.name);
-    let is_unused = |name: &&String| {
-        name.starts_with(&prefix)
-            && !name.contains(".retired-")
-            && !all().any(|(_, it)| it.source == **name)
-    };
-    let Some(unused) = work.known.iter().find(is_unused).cloned() else {
-        return;
-    };
-    for root in roots {
-        let (shown, volume) = (&root.shown, root.volume(&stack.name));
-        let word = quoted(shown);
-        let is_new = !work.known.contains(&volume) && !work.options.empty.contains(shown);
-        if let Some((spec, _)) = all().find(|(_, it)| is_new && it.source == volume) {
-            let why = format!(
-                "{shown} would start empty, while no service mounts volume {unused}. If that has its data, run `starling volume export {unused} | {}`; otherwise add `--empty {word}`",
-                import(work, &volume)
-            );
-            work.refuse(spec, "volumes", why);
-        }
-    }
 }
 
 /// Names the anonymous volumes, which Compose keeps when it replaces a container.
@@ -210,10 +93,6 @@ pub(super) fn name_anonymous(work: &mut Work<'_>, stack: &mut Stack) {
             target,
             ..Mount::default()
         }));
-        // An earlier deploy may not have been able to read the image.
-        let had_this_image = work.deployed(spec).is_some_and(|old| {
-            !old.labels.contains_key(PROTECTED) || old.labels.get(IMAGE) == spec.labels.get(IMAGE)
-        });
         for mut mount in anonymous {
             let (volume, target) = (name(&mount.target), mount.target.clone());
             let is_written = written.iter().any(|it| it.target == target);
@@ -222,10 +101,6 @@ pub(super) fn name_anonymous(work: &mut Work<'_>, stack: &mut Stack) {
                 mount.source = volume;
                 let options = mount.volume_options.get_or_insert_default();
                 options.labels.extend(labelled(work.project, Texts::new()));
-                let had_anonymous = had_this_image && !is_written;
-                if let Err(why) = check(work, spec, &mount, &name(&target), had_anonymous) {
-                    work.refuse(spec, "volumes", why);
-                }
                 add(work, spec, mount, &format!("anonymous {target}"));
                 continue;
             }

@@ -4,16 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::image::Declared;
 use api_types::service::{Service, ServiceSpec};
-use compose::stack::protect::{self, Checkout, Entry, Facts, FileKind, Https, Mode, Options};
-use compose::stack::{self, Stack};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use compose::stack::protect::{
+    self, Checkout, Entry, Facts, FileKind, Https, Loss, Mode, Options, Repository,
+};
+use compose::stack::{self, Found, Stack};
 use compose::{Texts, Warning};
+use notation::mounts::KEPT_FILES_LABEL;
 
 /// Files by their absolute paths. A path that ends with `/` is a directory.
 #[derive(Default)]
 pub(super) struct Disk {
     pub(super) files: BTreeMap<String, String>,
     /// `None` without Git.
-    pub(super) tracked: Option<BTreeSet<String>>,
+    pub(super) git: Option<Repository>,
+    pub(super) ignored: BTreeSet<String>,
+    /// Where links lead.
+    pub(super) links: Texts,
+    /// What Git says instead of an answer.
+    pub(super) error: Option<String>,
+    pub(super) umask: u32,
 }
 
 impl Disk {
@@ -25,9 +35,13 @@ impl Disk {
 
 impl Checkout for Disk {
     fn stat(&self, path: &str, _: bool) -> Result<Option<(FileKind, u32)>, String> {
+        let path = &self.real(path)?;
         let is_directory = !Disk::below(self.files.keys(), path).is_empty();
-        let file = self.files.get(path).map(|_| (FileKind::File, 0o640));
-        Ok(file.or(is_directory.then_some((FileKind::Directory, 0o755))))
+        let file = self
+            .files
+            .get(path)
+            .map(|_| (FileKind::File, 0o666 & !self.umask));
+        Ok(file.or(is_directory.then_some((FileKind::Directory, 0o777 & !self.umask))))
     }
 
     fn names(&self, directory: &str) -> Result<Vec<String>, String> {
@@ -46,9 +60,17 @@ impl Checkout for Disk {
         Err(format!("{path} is not a link"))
     }
 
-    fn tracked(&self, directory: &str) -> Option<BTreeSet<String>> {
-        let paths = Disk::below(self.tracked.as_ref()?.iter(), directory);
-        Some(paths.into_iter().map(str::to_owned).collect())
+    fn real(&self, path: &str) -> Result<String, String> {
+        Ok(self.links.get(path).map_or(path, String::as_str).into())
+    }
+
+    fn repository(&self) -> Result<Option<&Repository>, String> {
+        self.error.clone().map_or(Ok(self.git.as_ref()), Err)
+    }
+
+    fn ignored(&self, paths: &[String]) -> Result<BTreeSet<String>, String> {
+        let paths = paths.iter().filter(|it| self.ignored.contains(*it));
+        Ok(paths.cloned().collect())
     }
 
     fn pack(&self, entries: &[Entry]) -> Result<(Vec<u8>, usize), String> {
@@ -69,46 +91,130 @@ pub(super) struct Swarm {
     pub(super) declared: Vec<String>,
     /// Those of the last deploy, with its table and summary.
     pub(super) said: String,
-    stack: Option<Stack>,
+    /// The content of each version of a secret.
+    secrets: Texts,
+    /// The client's variables.
+    pub(super) environment: Texts,
 }
 
 impl Swarm {
-    /// Three hosts. Each file is `PATH=CONTENT`, and Git tracks it unless it begins with `?`.
+    /// Three hosts, and a [checkout](Swarm::check_out).
     pub(super) fn with(files: &[&str]) -> Swarm {
-        let mut disk = Disk::default();
-        for file in files {
-            let (path, content) = file.split_once('=').unwrap_or((file, ""));
-            let whole = absolute(path.trim_start_matches('?'));
-            let tracked = disk.tracked.get_or_insert_default();
-            tracked.extend((!path.starts_with('?')).then(|| whole.clone()));
-            disk.files.insert(whole, content.into());
-        }
-        disk.tracked.get_or_insert_default();
         let mut facts = Facts::default();
         (facts.swarm.hosts, facts.swarm.has_claims) = (3, true);
-        Swarm {
-            disk,
+        facts.swarm.keeps_records = true;
+        let mut swarm = Swarm {
+            disk: Disk::default(),
             facts,
             declared: Vec::new(),
             said: String::new(),
-            stack: None,
+            secrets: Texts::new(),
+            environment: [("HOME".into(), "/ann".into())].into(),
+        };
+        swarm.check_out(files);
+        swarm
+    }
+
+    /// Each file is `PATH=CONTENT`. Git tracks it, unless it begins with `?`, or with `!` if Git ignores it. The disk lacks
+    /// one that ends with `-`.
+    pub(super) fn check_out(&mut self, files: &[&str]) {
+        let mut git = Repository {
+            root: "/ann".into(),
+            ..Repository::default()
+        };
+        self.disk = Disk {
+            umask: 0o022,
+            ..Disk::default()
+        };
+        for file in files {
+            let (path, content) = file.split_once('=').unwrap_or((file, ""));
+            let whole = absolute(path.trim_start_matches(['?', '!']).trim_end_matches('-'));
+            (git.files).extend((!path.starts_with(['?', '!'])).then(|| whole.clone()));
+            (self.disk.ignored).extend(path.starts_with('!').then(|| whole.clone()));
+            (self.disk.files).extend((!path.ends_with('-')).then(|| (whole, content.into())));
         }
+        git.files.insert(absolute("compose.yaml"));
+        self.disk.git = Some(git);
+    }
+
+    /// Stores the secrets as a deploy and the leader do, and gives the services their versions.
+    fn store_secrets(&mut self, stack: &mut Stack) -> Found {
+        let mut found = Found::default();
+        for wanted in &stack.secrets_and_configs {
+            let first = &wanted.spec.name;
+            let content = BASE64_STANDARD.decode(&wanted.spec.data).unwrap();
+            let mut content = String::from_utf8(content).unwrap();
+            if let Some(kept) = wanted.spec.labels.get(KEPT_FILES_LABEL) {
+                let kept: Vec<String> = serde_json::from_str(kept).unwrap();
+                for path in &kept[1..] {
+                    let mut files = self.secrets[&kept[0]].split(' ');
+                    content = format!(
+                        "{content} {}",
+                        files
+                            .find(|it| it.starts_with(&format!("{path}=")))
+                            .unwrap()
+                    );
+                }
+            }
+            let mut same = self
+                .secrets
+                .iter()
+                .filter(|it| it.0.starts_with(first) && *it.1 == content);
+            let same = same.next().map(|it| it.0.clone());
+            let version = (wanted.version.clone().or(same))
+                .or(wanted.is_external.then(|| first.clone()))
+                .unwrap_or(format!("{first}.v{}", self.secrets.len() + 2));
+            self.secrets.entry(version.clone()).or_insert(content);
+            let containers = stack
+                .services
+                .iter_mut()
+                .flat_map(|it| &mut it.task_template.container_spec);
+            for used in containers
+                .flat_map(|it| &mut it.secrets)
+                .filter(|it| it.secret_name == *first)
+            {
+                used.secret_name.clone_from(&version);
+            }
+            (found.secrets_and_configs)
+                .insert((wanted.kind, first.clone()), (version, String::new()));
+        }
+        found
     }
 
     /// `services` and `flags` are as in a file and on the command line. Returns the refusals.
     pub(super) fn deploy(&mut self, services: &str, flags: &str) -> Result<(), String> {
-        let volumes =
-            "{named: {}, other: {}, bound: {driver_opts: {type: none, o: bind, device: /srv}}}";
-        let file = format!("{{services: {{{services}}}, volumes: {volumes}}}");
-        let files = Texts::from([("/ann/app/compose.yaml".into(), file)]);
+        let volumes = "{named: {}, other: {}, outer: {external: true}, bound: {driver_opts: {type: none, o: bind, device: /srv}}}";
+        let secrets = "{token: {file: ./token}}";
+        let secrets = if services.contains("secrets:") {
+            secrets
+        } else {
+            "{}"
+        };
+        let file = format!("{{services: {{{services}}}, volumes: {volumes}, secrets: {secrets}}}");
+        self.disk.files.insert(absolute("compose.yaml"), file);
+        let (files, given) = (self.disk.files.clone(), options(flags));
+        let kept = protect::spellings(&given.keep);
+        let record = self.facts.swarm.record.clone().unwrap_or_default();
+        let mut fallbacks = protect::fallbacks(&record, &self.facts.deployed);
+        fallbacks.retain(|it| kept.contains(&it.name) || kept.contains(&it.file));
+        let named = flags.split(' ').filter_map(|it| it.strip_prefix("-c="));
         let loading = compose::Options {
             working_directory: "/ann/app".into(),
-            environment: [("HOME".into(), "/ann".into())].into(),
+            environment: self.environment.clone(),
+            files: named.map(str::to_owned).collect(),
             name: Some("app".into()),
             is_stack: true,
+            is_protected: true,
+            fallbacks,
             ..compose::Options::default()
         };
-        let project = compose::load(&loading, &files).unwrap().project;
+        let mut project = compose::load(&loading, &files)
+            .map_err(|it| it.to_string())?
+            .project;
+        refused(
+            &[],
+            &protect::keep_secrets(&mut project, &self.facts.deployed, &kept, &files),
+        )?;
         let mut stack = stack::convert(&project, &files, &mut Vec::new()).unwrap();
         let declared = Declared {
             volumes: self.declared.clone(),
@@ -120,7 +226,7 @@ impl Swarm {
             .map(|it| (it.name.clone(), declared.clone()));
         self.facts.images = images.collect();
         let (facts, text) = (&self.facts, |error: compose::Error| error.to_string());
-        let options = options(flags)
+        let options = given
             .complete(&project, &stack, &facts.deployed)
             .map_err(text)?;
         protect::route(&mut stack, &project, &options.https, facts).map_err(text)?;
@@ -128,6 +234,7 @@ impl Swarm {
             String::from_iter(all.iter().map(|it| format!("{it}\n")))
         });
         self.said.clear();
+        let mut record = None;
         if options.mode.is_some() {
             let report = protect::apply(
                 &mut stack,
@@ -137,20 +244,27 @@ impl Swarm {
                 &self.disk,
                 &mut warnings,
             );
-            let report = report.map_err(|refusals| lines(&refusals))?;
+            let report =
+                report.map_err(|(refusals, losses)| refused(&refusals, &losses).unwrap_err())?;
+            refused(&[], &report.losses)?;
+            record = report.record.filter(|_| facts.swarm.keeps_records);
             let rows = report
                 .decisions
                 .iter()
                 .map(|it| format!("{}: {}\n", it.source, it.detail));
-            self.said = lines(&warnings) + &String::from_iter(rows) + &report.summary.join("\n");
+            self.said = lines(&warnings)
+                + &String::from_iter(rows)
+                + &[report.summary, report.changes].concat().join("\n");
         } else {
             protect::ensure_none_is_dropped(&project, &stack, &facts.deployed).map_err(text)?;
         }
+        let found = self.store_secrets(&mut stack);
+        self.facts.swarm.record = record.and_then(|it| protect::completed(it, "app", &found));
         let deployed = stack.services.iter().cloned().map(|spec| Service {
             spec,
             ..Service::default()
         });
-        (self.facts.deployed, self.stack) = (deployed.collect(), Some(stack));
+        self.facts.deployed = deployed.collect();
         Ok(())
     }
 
@@ -177,20 +291,24 @@ impl Swarm {
             let text = format!("{} {}/{subpath}", it.target, it.source);
             text.trim_end_matches('/').to_owned()
         });
-        let archives = container.secrets.into_iter().map(|it| {
-            let mut all = self.stack.iter().flat_map(|it| &it.secrets_and_configs);
-            let secret = all
-                .find(|secret| secret.spec.name == it.secret_name)
-                .unwrap();
-            let content =
-                base64::Engine::decode(&base64::prelude::BASE64_STANDARD, &secret.spec.data);
+        let archives = container.secrets.into_iter();
+        let archives = archives.map(|it| {
             format!(
                 "{} [{}]",
                 it.file.unwrap().name,
-                String::from_utf8(content.unwrap()).unwrap()
+                self.secrets[&it.secret_name]
             )
         });
         mounts.chain(archives).collect()
+    }
+}
+
+fn refused(refusals: &[Warning], losses: &[Loss]) -> Result<(), String> {
+    let lines = losses.iter().map(Loss::to_string);
+    let lines = Vec::from_iter(lines.chain(refusals.iter().map(Warning::to_string)));
+    match lines.is_empty() {
+        true => Ok(()),
+        false => Err(lines.join("\n")),
     }
 }
 
@@ -209,6 +327,10 @@ fn options(flags: &str) -> Options {
             ("--https", name) => options.https.push(Https::parse(name).unwrap()),
             ("--upload", path) => drop(options.upload.insert(path.into())),
             ("--empty", path) => drop(options.empty.insert(path.into())),
+            ("--omit", path) => drop(options.omit.insert(path.into())),
+            ("--keep", name) => drop(options.keep.insert(name.into())),
+            ("--accept", name) => drop(options.accept.insert(name.into())),
+            ("-c", _) => {}
             _ => panic!("there is no flag {flag}"),
         }
     }

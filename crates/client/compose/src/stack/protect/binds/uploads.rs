@@ -5,22 +5,27 @@ use std::collections::BTreeMap;
 use api_types::mount::Mount;
 use api_types::secret_or_config::SecretSpec;
 use api_types::service::ServiceSpec;
+use api_types::stack_record::{RecordedFile, RecordedUpload, TRACKED, UNTRACKED};
 use api_types::task::{FileTarget, SecretReference};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use notation::mounts::{ARCHIVE_MODE, MAX_ARCHIVE_BYTES, MAX_PACKED_BYTES};
+use notation::mounts::{
+    ARCHIVE_MODE, KEPT_FILES_LABEL, MAX_ARCHIVE_BYTES, MAX_PACKED_BYTES, WRITABLE_DIRECTORY,
+};
+use sha2::{Digest, Sha256};
 
-use super::Binds;
-use crate::stack::protect::files::{self, Entry, FileKind};
-use crate::stack::protect::places::{BindSource, below, quoted};
+use super::sources::{ABSENT_LABEL, UNTRACKED_LABEL, remember};
+use super::{Binds, looks_like_file};
+use crate::Warning;
+use crate::stack::protect::files::{self, Entry, FileKind, Found, Source, inside};
+use crate::stack::protect::losses::{Upload, lacking, listed};
+use crate::stack::protect::places::{BindSource, quoted};
 use crate::stack::protect::{Decision, container, names, volumes};
 use crate::stack::{Kind, WantedSecretOrConfig, labelled};
 
-/// The label with the uploaded files that another checkout may lack, as a JSON list.
-const UNTRACKED: &str = "starling.stack.untracked";
-/// The label with the read-only directories that did not exist.
-const ABSENT: &str = "starling.stack.absent";
-/// The paths in either label. A checkout that lacks untracked files usually lacks all.
-const MAX_REMEMBERED: usize = 32;
+/// The bytes of a file's SHA-256 that the record has. They only tell one version of it from the next.
+const DIGEST_BYTES: usize = 9;
+/// The files that stay behind, and that a warning names.
+const MAX_NAMED: usize = 3;
 
 /// An archive that is ready to be stored.
 #[derive(Clone, Default)]
@@ -30,57 +35,61 @@ pub(super) struct Packed {
     files: usize,
     pub(super) mounts: usize,
     pub(super) bytes: usize,
-    /// The files that a message names.
-    first: Vec<String>,
-    /// Those in a directory that Git does not track.
+    /// The files in a directory that Git does not track.
     untracked: Vec<String>,
+    /// Whether the swarm supplies some.
+    has_kept: bool,
 }
 
-fn remembered(spec: Option<&ServiceSpec>, label: &str) -> Vec<String> {
-    let text = spec.and_then(|it| it.labels.get(label));
-    text.and_then(|it| serde_json::from_str(it).ok())
-        .unwrap_or_default()
-}
-
-fn remember(spec: &mut ServiceSpec, label: &str, paths: impl IntoIterator<Item = String>) {
-    let mut all = remembered(Some(spec), label);
-    all.extend(paths);
-    all.truncate(MAX_REMEMBERED);
-    if !all.is_empty() {
-        spec.labels
-            .insert(label.into(), serde_json::json!(all).to_string());
+fn directory(path: &str, mode: u32) -> Entry {
+    Entry {
+        path: path.into(),
+        kind: FileKind::Directory,
+        mode,
+        data: Vec::new(),
     }
+}
+
+/// The flag once for each path.
+fn flags(flag: &str, place: &BindSource, paths: &[String]) -> String {
+    let one = |path: &String| format!("{flag} {}", quoted(&inside(&place.shown, path)));
+    Vec::from_iter(paths.iter().take(32).map(one)).join(" ")
+}
+
+/// The files and the empty directories among `entries`.
+fn listing(
+    source: &Source<'_>,
+    entries: &[Entry],
+    earlier: Option<&RecordedUpload>,
+) -> Vec<RecordedFile> {
+    let earlier = earlier.into_iter().flat_map(|it| &it.files);
+    let origins = BTreeMap::from_iter(earlier.map(|it| (&it.path, &it.origin)));
+    let parents = entries
+        .iter()
+        .filter_map(|it| Some(it.path.rsplit_once('/')?.0));
+    let parents = std::collections::BTreeSet::from_iter(parents.chain([""]));
+    let file = |entry: &Entry| match entry.kind {
+        FileKind::Directory => (!parents.contains(&*entry.path)).then(|| RecordedFile {
+            path: format!("{}/", entry.path),
+            ..RecordedFile::default()
+        }),
+        _ => Some(RecordedFile {
+            path: entry.path.clone(),
+            origin: match &source.tracked {
+                Some(all) if all.contains(&entry.path) => TRACKED.into(),
+                Some(_) => UNTRACKED.into(),
+                None => origins
+                    .get(&entry.path)
+                    .map_or_else(String::new, |it| (*it).clone()),
+            },
+            digest: BASE64_STANDARD.encode(&Sha256::digest(&entry.data)[..DIGEST_BYTES]),
+            mode: entry.mode,
+        }),
+    };
+    entries.iter().filter_map(file).collect()
 }
 
 impl Binds<'_, '_> {
-    pub(super) fn was_absent(&self, spec: &ServiceSpec, place: &BindSource) -> bool {
-        remembered(self.work.deployed(spec), ABSENT).contains(&place.shown)
-    }
-
-    /// Fails if this checkout lacks files that an earlier deploy has uploaded, and that no commit can have removed.
-    pub(super) fn ensure_none_is_gone(
-        &self,
-        spec: &ServiceSpec,
-        place: &BindSource,
-        is_gone: bool,
-    ) -> Result<(), String> {
-        let mut gone = (is_gone && !self.was_absent(spec, place)).then(|| "it".to_owned());
-        for path in remembered(self.work.deployed(spec), UNTRACKED) {
-            if let Some(rest) = below(&path, &place.shown)
-                && self
-                    .checkout
-                    .stat(&crate::paths::join(&place.path, rest), false)?
-                    .is_none()
-            {
-                gone.get_or_insert(path);
-            }
-        }
-        gone.map_or(Ok(()), |path| Err(format!(
-            "{path} does not exist here, but the service has that from an earlier deploy: bring it back, or add `--empty {}`",
-            quoted(&place.shown)
-        )))
-    }
-
     /// Mounts the settings of a writable directory over its volume.
     pub(super) fn mount_settings(
         &mut self,
@@ -92,41 +101,59 @@ impl Binds<'_, '_> {
         let (shown, volume) = (&place.shown, root.volume(&self.work.project.name));
         let word = quoted(shown);
         let is_decided = self.may_be_empty(root) || self.may_be_empty(place);
-        let is_new = !self.exists(root) && !is_decided;
-        let tracked = self.checkout.tracked(&place.path);
-        if tracked.is_none() && self.had_files(spec, &bind.target) && !is_decided {
-            return Err(
-                "an earlier deploy took the files that Git tracks there: deploy from a checkout"
-                    .into(),
-            );
+        let earlier = self.earlier(spec, bind, place);
+        let source = self.source(place, earlier.as_ref(), self.tracked(place)?)?;
+        let (found, has_git) = (source.mixed()?, source.tracked.is_some());
+        let was_left = |path: &&String| earlier.as_ref().is_some_and(|it| it.left.contains(path));
+        let left = Vec::from_iter(found.left.iter().filter(|it| !was_left(it)).cloned());
+        let named = left[..left.len().min(MAX_NAMED)].join(", ");
+        let had_git = self
+            .work
+            .before
+            .files
+            .iter()
+            .any(|it| !it.origin.is_empty());
+        let is_kept = self.work.options.keep.contains(shown);
+        if !has_git && earlier.as_ref().is_some_and(|it| it.is_partial) && !is_decided && !is_kept {
+            return Err(format!(
+                "an earlier deploy took the files that Git tracks there: deploy from a checkout; or keep what the swarm has with `--keep {word}`"
+            ));
         }
-        let found = files::mixed(
-            self.checkout,
-            &place.path,
-            &tracked.clone().unwrap_or_default(),
-        )?;
-        if is_new && !found.left.is_empty() {
-            let left = found.left.join(", ");
-            let bring = volumes::how_to_bring(self.work, &root.shown, &volume);
-            if tracked.is_none() {
-                return Err(format!(
-                    "it has files ({left}), and without Git nothing tells settings from data: add `--upload {word}` for read-only settings, or `--empty {word}` for an empty volume; {bring}"
-                ));
-            }
+        let is_new = !self.exists(root) && !is_decided;
+        let bring = volumes::how_to_bring(self.work, &root.shown, &volume);
+        if left.is_empty() || is_decided {
+        } else if is_new && !has_git {
+            return Err(format!(
+                "it has files ({named}), and without Git nothing tells settings from data: add `--upload {word}` for read-only settings, or `--empty {word}` for an empty volume; {bring}"
+            ));
+        } else if is_new {
             let why = format!(
-                "the volume of {shown} starts without the files that Git does not track ({left}): {bring}; for read-only settings, add `--upload {word}`"
+                "the volume of {shown} starts without the files that Git does not track ({named}): {bring}; for read-only settings, add `--upload {word}`"
+            );
+            self.work.warn(spec, "volumes", why);
+        } else if had_git && !has_git && !is_kept {
+            return Err(format!(
+                "it has new files ({named}), and without Git nothing tells settings from data: include them with `{}`; or leave them out with `{}`",
+                flags("--upload", place, &left),
+                flags("--omit", place, &left)
+            ));
+        } else if earlier.as_ref().is_some_and(|it| !it.is_partial) {
+            let why = format!(
+                "new files in {shown} stay behind ({}): for a read-only setting, add `{}`",
+                listed(&left),
+                flags("--upload", place, &left[..1])
             );
             self.work.warn(spec, "volumes", why);
         }
         if !found.links.is_empty() {
             let why = format!(
                 "the links in {shown} do not travel ({}), unless you add `--upload {word}`",
-                found.links.join(", ")
+                listed(&found.links)
             );
             self.work.warn(spec, "volumes", why);
         }
-        let has_files = found.entries.iter().any(|it| it.kind == FileKind::File);
-        if bind.read_only && has_files {
+        let files = found.entries.iter().filter(|it| it.kind == FileKind::File);
+        if bind.read_only && files.clone().next().is_some() {
             return Err(format!(
                 "Git's files cannot be mounted into a read-only volume: remove `ro`, or add `--upload {word}` if no service writes there"
             ));
@@ -134,104 +161,233 @@ impl Binds<'_, '_> {
         if bind.read_only {
             return Ok(Packed::default());
         }
-        let packed = self.pack(place, false, || Ok(found.entries))?;
-        if self.exists(root) && has_files && !self.had_files(spec, &bind.target) {
+        let is_listed = earlier.as_ref().is_none_or(|it| !it.is_partial);
+        let added = files
+            .map(|it| &it.path)
+            .filter(|it| !source.uploaded.contains(*it));
+        let added = listed(added);
+        if self.exists(root) && is_listed && !added.is_empty() {
             let why = format!(
-                "files of your checkout hide those with the same names in the volume of {shown} ({})",
-                packed.first.join(", ")
+                "files of your checkout hide those with the same names in the volume of {shown} ({added})"
             );
             self.work.warn(spec, "volumes", why);
         }
+        let packed = self.pack(place, &source, earlier, found, None)?;
         self.refer(spec, bind, place, &packed, ", read-only over the volume");
         Ok(packed)
     }
 
+    /// Mounts all of a source. `kind` is `None` if it does not exist.
     pub(super) fn mount_whole(
         &mut self,
         spec: &mut ServiceSpec,
         bind: &Mount,
         place: &BindSource,
-        exists: bool,
+        kind: Option<FileKind>,
     ) -> Result<Packed, String> {
-        let (checkout, roots) = (self.checkout, self.roots.clone());
-        let packed = self.pack(place, true, || match exists {
-            true => files::whole(
-                checkout,
-                &place.path,
-                &Vec::from_iter(roots.iter().map(|it| &*it.path)),
-            ),
+        let earlier = self.earlier(spec, bind, place);
+        let outside = match kind {
+            Some(_) => self.ensure_is_inside(place, earlier.as_ref())?,
+            None => earlier
+                .as_ref()
+                .map(|it| it.outside.clone())
+                .unwrap_or_default(),
+        };
+        // A single file is uploaded whatever Git says.
+        let tracked = match self.tracked(place) {
+            Err(_) if kind == Some(FileKind::File) => Some(Default::default()),
+            tracked => tracked?,
+        };
+        let source = self.source(place, earlier.as_ref(), tracked)?;
+        let data = self.roots.iter().filter_map(|it| it.below(place));
+        let mut found = source.whole(&Vec::from_iter(
+            data.filter(|it| !it.is_empty()).map(str::to_owned),
+        ))?;
+        if !found.ignored.is_empty() {
+            return Err(format!(
+                "Git ignores {}, which the service would now get: leave that out with `{}`; or include it with `{}`",
+                listed(found.ignored.iter().map(|it| inside(&place.shown, it))),
+                flags("--omit", place, &found.ignored),
+                flags("--upload", place, &found.ignored)
+            ));
+        }
+        let is_file =
+            source.uploaded.contains("") || source.tracked.iter().any(|it| it.contains(""));
+        let was_directory = self.was_absent(spec, place) && self.had_files(spec, &bind.target);
+        let is_file =
+            is_file || (looks_like_file(place) && source.uploaded.is_empty() && !was_directory);
+        if kind.is_none() && (!is_file || self.may_be_empty(place)) {
             // As Compose would create it.
-            false => Ok(vec![Entry {
-                path: String::new(),
-                kind: FileKind::Directory,
-                mode: 0o755,
-                data: Vec::new(),
-            }]),
-        })?;
-        let was = self
-            .work
-            .deployed_mount(spec, &bind.target)
-            .map(volumes::was);
-        let detail = format!(", read-only{}", was.unwrap_or_default());
+            found.entries.push(directory("", 0o755));
+        }
+        let is_gone = kind.is_none() && !self.was_absent(spec, place);
+        let packed = self.pack(place, &source, earlier, found, Some((outside, is_gone)))?;
+        let was = self.work.deployed_mount(spec, &bind.target);
+        let mut detail = format!(", read-only{}", was.map(volumes::was).unwrap_or_default());
+        let (destination, _) = self.destination(place)?;
+        if destination != place.shown {
+            detail += &format!("; from {destination}");
+        }
         self.refer(spec, bind, place, &packed, &detail);
-        if !exists {
-            remember(spec, ABSENT, [place.shown.clone()]);
+        if kind.is_none() && !packed.has_kept {
+            remember(spec, ABSENT_LABEL, [place.shown.clone()]);
+        }
+        if packed.secret.is_empty() {
+            self.leave_out(spec, place, "left out, because it does not exist");
         }
         Ok(packed)
     }
 
+    /// For a source that is uploaded whole, `whole` has [`RecordedUpload::outside`], and whether it has vanished.
     fn pack(
         &mut self,
         place: &BindSource,
-        is_whole: bool,
-        read: impl FnOnce() -> Result<Vec<Entry>, String>,
+        source: &Source<'_>,
+        before: Option<RecordedUpload>,
+        mut found: Found,
+        whole: Option<(String, bool)>,
     ) -> Result<Packed, String> {
         if let Some(known) = self.archives.get(&place.path) {
-            return known.clone();
+            return Ok(known.clone());
         }
-        let packed = read().and_then(|entries| {
-            if entries.is_empty() {
-                return Ok(Packed::default());
+        let (is_whole, (outside, is_gone)) = (whole.is_some(), whole.unwrap_or_default());
+        let mut lacks = lacking(source, before.as_ref(), &found, is_gone)?;
+        let names_it = |path: &String| self.work.options.keep.contains(&inside(&place.shown, path));
+        let stored = before.as_ref().filter(|it| !it.secret.is_empty());
+        let stored = stored.filter(|_| names_it(&String::new()) || lacks.keys().any(names_it));
+        let is_unlisted = |it: &RecordedUpload| {
+            it.is_partial
+                && (source.tracked.is_none()
+                    || self.has_full_label(place)
+                    || lacks.keys().any(|path| !source.uploaded.contains(path)))
+        };
+        let stored = stored.filter(|it| !lacks.is_empty() || (!is_whole && is_unlisted(it)));
+        let (mut kept, mut version) = (Vec::new(), None);
+        match stored {
+            // The leader cannot add what nobody can name.
+            Some(it) if is_gone || is_unlisted(it) || !self.work.facts.swarm.keeps_records => {
+                version = Some(it.secret.clone());
+                lacks.clear();
+                self.work.warnings.extend((!is_gone).then(|| Warning {
+                    about: place.shown.clone(),
+                    message: "the services keep all of it as it is, because the stack has no record of its files: to change one, deploy from a complete checkout".into(),
+                }));
             }
-            let (data, bytes) = self.checkout.pack(&entries)?;
-            if data.len() > MAX_PACKED_BYTES || bytes > MAX_ARCHIVE_BYTES {
+            Some(it) => {
+                let lacked = Vec::from_iter(lacks.keys().cloned());
+                let files = it.files.iter().filter(|it| !it.path.ends_with('/'));
+                kept.extend(files.filter(|it| files::is_within(&it.path, &lacked)));
+                lacks.retain(|path, _| {
+                    !kept
+                        .iter()
+                        .any(|it| files::is_within(&it.path, std::slice::from_ref(path)))
+                });
+            }
+            None => {}
+        }
+        let mode = if is_whole { 0o755 } else { WRITABLE_DIRECTORY };
+        for path in kept.iter().map(|it| &it.path) {
+            for parent in path.match_indices('/').map(|(end, _)| &path[..end]) {
+                if !found.entries.iter().any(|it| it.path == parent) {
+                    found.entries.push(directory(parent, mode));
+                }
+            }
+        }
+        let mut files = listing(source, &found.entries, before.as_ref());
+        files.retain(|it| {
+            !(it.path.ends_with('/') && kept.iter().any(|kept| kept.path.starts_with(&it.path)))
+        });
+        files.extend(kept.iter().copied().cloned());
+        files.sort_by(|a, b| a.path.cmp(&b.path));
+        let mut after = RecordedUpload {
+            source: place.shown.clone(),
+            outside,
+            files,
+            is_merged: !kept.is_empty(),
+            left: std::mem::take(&mut found.left),
+            ..RecordedUpload::default()
+        };
+        // After a rename, the earlier secret has another name.
+        let own = before.as_ref().filter(|it| it.source == place.shown);
+        let is_same = |it: &&RecordedUpload| {
+            let content = |file: &RecordedFile| (file.path.clone(), file.digest.clone(), file.mode);
+            !it.is_partial
+                && it
+                    .files
+                    .iter()
+                    .map(content)
+                    .eq(after.files.iter().map(content))
+        };
+        if let Some(stored) = stored.filter(|_| version.is_some()) {
+            (after.files, after.is_partial, after.is_merged) =
+                (stored.files.clone(), stored.is_partial, stored.is_merged);
+        } else if let Some(own) = own
+            .filter(is_same)
+            .filter(|it| it.is_merged || after.is_merged)
+        {
+            (version, after.is_merged) = (Some(own.secret.clone()), own.is_merged);
+        }
+        let named = after.files.iter().filter(|it| !it.path.ends_with('/'));
+        let untracked = named
+            .clone()
+            .filter(|it| it.origin == UNTRACKED && !it.path.is_empty());
+        let mut packed = Packed {
+            files: named.count(),
+            untracked: untracked.map(|it| it.path.clone()).collect(),
+            has_kept: stored.is_some(),
+            ..Packed::default()
+        };
+        packed.mounts = if is_whole { 1 } else { packed.files };
+        if !found.entries.is_empty() || packed.has_kept {
+            let (data, bytes) = self.checkout.pack(&found.entries)?;
+            if data.len() >= MAX_PACKED_BYTES || bytes > MAX_ARCHIVE_BYTES {
                 return Err(files::too_large());
             }
-            let secret = names::files_secret(&self.work.project.name, &place.shown);
+            let mut labels = labelled(self.work.project, BTreeMap::new());
+            if let Some(stored) = stored.filter(|_| version.is_none() && !kept.is_empty()) {
+                let list = [&stored.secret]
+                    .into_iter()
+                    .chain(kept.iter().map(|it| &it.path));
+                labels.insert(
+                    KEPT_FILES_LABEL.into(),
+                    serde_json::json!(Vec::from_iter(list)).to_string(),
+                );
+            }
+            (packed.secret, packed.bytes) = (
+                names::files_secret(&self.work.project.name, &place.shown),
+                bytes,
+            );
             self.secrets.push(WantedSecretOrConfig {
                 kind: Kind::Secret,
                 spec: SecretSpec {
-                    name: secret.clone(),
-                    labels: labelled(self.work.project, BTreeMap::new()),
+                    name: packed.secret.clone(),
+                    labels,
                     data: BASE64_STANDARD.encode(data),
                     ..SecretSpec::default()
                 },
                 is_external: false,
+                version,
             });
-            let files = entries
-                .iter()
-                .filter(|it| it.kind != FileKind::Directory)
-                .count();
-            let tracked = self.checkout.tracked(&place.path);
-            let named = entries
-                .iter()
-                .filter(|it| it.kind == FileKind::File && !it.path.is_empty());
-            let (mut first, untracked): (Vec<_>, Vec<_>) = (named.map(|it| it.path.clone()))
-                .partition(|path| tracked.as_ref().is_none_or(|all| all.contains(path)));
-            first.splice(..0, untracked.iter().cloned());
-            first.truncate(files::MAX_NAMED);
-            let mounts = if is_whole { 1 } else { files };
-            Ok(Packed {
-                secret,
-                files,
-                mounts,
-                bytes,
-                first,
-                untracked,
-            })
+        }
+        let lacking = lacks;
+        self.work.uploads.push(Upload {
+            before,
+            after,
+            lacking,
         });
         self.archives.insert(place.path.clone(), packed.clone());
-        packed
+        Ok(packed)
+    }
+
+    pub(super) fn leave_out(&mut self, spec: &ServiceSpec, place: &BindSource, detail: &str) {
+        let row = Decision {
+            source: place.shown.clone(),
+            kind: "omitted",
+            name: place.shown.clone(),
+            detail: detail.into(),
+            ..Decision::default()
+        };
+        self.work.decide(spec, row);
     }
 
     fn refer(
@@ -248,7 +404,7 @@ impl Binds<'_, '_> {
         let untracked = packed.untracked.iter();
         remember(
             spec,
-            UNTRACKED,
+            UNTRACKED_LABEL,
             untracked.map(|it| format!("{}/{it}", place.shown)),
         );
         container(spec).secrets.push(SecretReference {
@@ -266,6 +422,9 @@ impl Binds<'_, '_> {
             kind: "files",
             name: packed.secret.clone(),
             detail: match packed.files {
+                _ if packed.has_kept => {
+                    format!("uploaded files, with those that the swarm keeps{detail}")
+                }
                 0 => "empty directories".into(),
                 1 => format!("1 uploaded file{detail}"),
                 count => format!("{count} uploaded files{detail}"),

@@ -1,0 +1,88 @@
+//! Later deploys of a protected stack, with real Git and a real swarm. The crate `compose` tests the comparison. Needs root.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::manual::Reader;
+use cluster_tests::hosts::{Cluster, Story};
+
+use crate::backup::has;
+
+const FILE: &str = r#"
+services:
+  web:
+    image: busybox
+    command: sleep 1d
+    stop_signal: SIGKILL
+    deploy: {update_config: {monitor: 200ms}}
+    environment: ["KEY=${KEY:?}"]
+    volumes: ["./conf:/conf:ro", "./wiki:/wiki", "app:/app"]
+volumes: {app: {}, uploads: {}, cache: {}}
+"#;
+
+const CHECKOUT: &str = r"export GIT_AUTHOR_NAME=a GIT_AUTHOR_EMAIL=a@a GIT_COMMITTER_NAME=a GIT_COMMITTER_EMAIL=a@a
+    mkdir -p laptop/conf laptop/wiki; mv compose.yaml laptop; cd laptop
+    echo 1 >conf/site.ini; echo secret >conf/key; echo KEY=hunter2 >.env; printf '.env\nkey\nwiki\n' >.gitignore
+    echo page >wiki/page; git -C wiki init -q; git -C wiki add .
+    git init -q; git add .; git commit -qm first; git clone -q . ../clone";
+
+#[test]
+fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result<()> {
+    let story = Story::begin("later deploys");
+    let cluster = Cluster::builder().managers(1).start()?;
+    let reader = Reader::new(&cluster)?;
+    let deploy = "starling stack deploy --resolve-image never --detach=false shop";
+    let exec =
+        |script: &str| reader.sh(&format!("starling service exec shop_web sh -c '{script}'"));
+    let refusal = |script: &str| reader.sh(&format!("{script} 2>&1 && exit 1; true"));
+    fs::write(reader.dir().join("compose.yaml"), FILE)?;
+    reader.sh(CHECKOUT)?;
+
+    story.step(
+        "only the project's repository tells settings from data",
+        || {
+            let first = format!("cd laptop; GIT_DIR=/nowhere {deploy} --protect");
+            has(&refusal(&first)?, "Git ignores ./conf/key")?;
+            reader.sh(&format!("{first} --upload conf/key"))?;
+            exec("echo edited >/wiki/page")?;
+            let dubious = format!("cd laptop; chown 1234 .; {deploy}");
+            has(&refusal(&dubious)?, "dubious ownership")
+        },
+    )?;
+    story.step("a clone brings its change, and keeps the rest", || {
+        let refused = refusal(&format!("cd clone; echo 2 >conf/site.ini; {deploy}"))?;
+        has(&refused, "`--keep ./.env`")?;
+        has(&refused, "`--keep ./conf`")?;
+        let kept = format!("cd clone; {deploy} --keep .env --keep conf");
+        has(&reader.sh(&kept)?, "Files: ./conf/site.ini (changed)")?;
+        has(
+            &exec("cat /conf/site.ini /conf/key; echo $KEY")?,
+            "2\nsecret\nhunter2",
+        )?;
+        has(&reader.sh(&kept)?, "Service shop_web is up to date")?;
+        let history = reader.sh("starling stack history --format json shop")?;
+        ensure!(!history.contains("site.ini"), "{history}");
+        Ok(())
+    })?;
+    story.step("a new volume inside of another is a loss only over files", || {
+        exec("mkdir -p /app/up /app/cache/empty; cd /app/up; echo photo >a; ln a b; truncate -s 1G hole; chown -R 33 .")?;
+        let split = r#"sed -i 's,"app:/app",&\, "uploads:/app/up"\, "cache:/app/cache",' compose.yaml"#;
+        let kept = format!("{deploy} --keep .env --keep conf");
+        let refused = refusal(&format!("cd clone; {split}; {kept}"))?;
+        ensure!(!refused.contains("shop_cache"), "{refused}");
+        let (_, line) = refused.split_once("to carry it over").unwrap_or_default();
+        for command in line.split('`').skip(1).step_by(2).take(2) {
+            reader.sh(command)?;
+        }
+        // The service is stopped now, so nothing tells that the other directory has no file.
+        reader.sh(&format!("cd clone; {kept} --accept shop_cache"))?;
+        let seen = exec("cd /app/up; cat b; stat -c '%u %h' a; stat -c '%s %b' hole; stat -c %u .")?;
+        has(&seen, "photo\n33 2\n1073741824 0\n33")
+    })?;
+    story.step("after a rollback, the copy is out of date", || {
+        reader.sh("starling stack rollback shop")?;
+        let again = refusal(&format!("cd clone; {deploy} --keep .env --keep conf"))?;
+        has(&again, "volume shop_uploads, which is out of date")
+    })?;
+    cluster.take_down()
+}

@@ -1,0 +1,436 @@
+//! Data that falls out of use while an empty volume begins.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::stack_record::StackRecord;
+
+use super::mounts::{Part, Store, Use, reaches, seen, uses};
+use super::{Loss, listed};
+use crate::Warning;
+use crate::paths::join;
+use crate::stack::protect::files::inside;
+use crate::stack::protect::places::{Places, below, quoted};
+use crate::stack::protect::{PROTECTED, Work, key_of, names};
+use crate::stack::{IMAGE, NAMESPACE, Stack};
+
+/// The superseded volumes that a record lists. Each rename adds one, until its volume is removed.
+const MAX_SUPERSEDED: usize = 64;
+
+/// A mount of the deploy that takes the place of data.
+struct Replacement<'a> {
+    old: &'a Use,
+    new: &'a Use,
+    /// The data.
+    from: Part,
+    /// Where the new mount would need it.
+    to: Part,
+}
+
+struct Sides<'a> {
+    work: &'a Work<'a>,
+    /// The mounts of the running services, and the earlier ones whose volumes still exist.
+    before: Vec<Use>,
+    /// How many of those are running.
+    running: usize,
+    after: Vec<Use>,
+    /// The mounts of the services that the deploy leaves alone.
+    staying: Vec<Use>,
+}
+
+/// The command that fills a volume. A deployer may mount only the volumes that have its stack's label.
+pub(in crate::stack::protect) fn import(stack: &str, volume: &str) -> String {
+    format!("starling volume import --label {NAMESPACE}={stack} {volume}")
+}
+
+fn unmounted(volume: &str) -> Use {
+    Use {
+        service: String::new(),
+        target: String::new(),
+        part: Part::whole(Store::Volume(volume.into())),
+        is_writable: true,
+        directory: String::new(),
+    }
+}
+
+impl<'a> Sides<'a> {
+    fn of(work: &'a Work<'a>, stack: &Stack) -> Self {
+        let (facts, after) = (work.facts, uses(&stack.services));
+        let is_wanted = |name: &String| stack.services.iter().any(|it| it.name == *name);
+        // A service that left the files before the last deploy has been compared then.
+        let has_left_earlier = |name: &String| {
+            let mut mounts = work.before.mounts.iter();
+            facts.swarm.record.is_some()
+                && !is_wanted(name)
+                && !mounts.any(|it| it.service == *name)
+        };
+        let (mut staying, mut before): (Vec<_>, Vec<_>) =
+            uses(facts.deployed.iter().map(|it| &it.spec))
+                .into_iter()
+                .partition(|it| {
+                    stack.disabled.contains(&it.service) || has_left_earlier(&it.service)
+                });
+        for spec in &stack.services {
+            // With the same image, the running task has an anonymous volume where this deploy first names one.
+            let Some(old) = work.deployed(spec).filter(|old| {
+                !old.labels.contains_key(PROTECTED)
+                    || old.labels.get(IMAGE) == spec.labels.get(IMAGE)
+            }) else {
+                continue;
+            };
+            let declared = facts.images.get(&spec.name).into_iter();
+            for target in declared.flat_map(|it| &it.volumes).map(|it| join("/", it)) {
+                let name =
+                    names::anonymous_volume(&stack.name, key_of(work.project, spec), &target);
+                let mut mounts = crate::stack::protect::mounts(old).iter();
+                if after.iter().any(|it| it.part.volume() == Some(&name))
+                    && !mounts.any(|it| join("/", &it.target) == target)
+                {
+                    before.push(Use {
+                        service: spec.name.clone(),
+                        part: Part::whole(Store::Anonymous(spec.name.clone(), target.clone())),
+                        target,
+                        ..unmounted("")
+                    });
+                }
+            }
+        }
+        let running = before.len();
+        // Without a record, `migrate` or a removed stack may have left any volume. Of a running one, only directories count.
+        let own = facts.swarm.data.as_ref().map(|it| &it.own);
+        let own = own.filter(|_| facts.deployed.is_empty());
+        let is_directory = |it: &&String| it.starts_with(&names::directory_prefix(&stack.name));
+        let left = (facts.swarm.volumes.iter().filter(is_directory))
+            .chain(own.into_iter().flatten())
+            .filter(|it| facts.swarm.record.is_none() && !it.contains(".retired-"));
+        let earlier = work.before.mounts.iter().map(Use::recorded);
+        for old in earlier.chain(left.map(|it| unmounted(it))) {
+            let is_there = old.part.volume().is_some_and(|it| work.known.contains(it));
+            if is_there && !before.iter().any(|it| it.part.store == old.part.store) {
+                before.push(old);
+            }
+        }
+        let places = Places::of(work.project);
+        for (key, service) in &work.project.disabled {
+            for mount in &service.volumes {
+                let named = work.project.volumes.get(&mount.source);
+                staying.push(unmounted(&match mount.r#type.as_str() {
+                    "bind" => places.get(&mount.source).volume(&stack.name),
+                    _ => named.map_or(
+                        names::anonymous_volume(&stack.name, key, &mount.target),
+                        |it| it.name.clone(),
+                    ),
+                }));
+            }
+        }
+        Sides {
+            work,
+            before,
+            running,
+            after,
+            staying,
+        }
+    }
+
+    fn running(&self) -> &[Use] {
+        &self.before[..self.running]
+    }
+
+    fn was_mounted(&self, part: &Part) -> bool {
+        let earlier = self.before.iter().filter(|it| !it.service.is_empty());
+        earlier.chain(&self.staying).any(|it| it.part == *part)
+    }
+
+    /// Whether no service would use the data any more. One that has always had a directory around it does not count.
+    fn falls_out_of_use(&self, old: &Use) -> bool {
+        let keeps = |new: &Use| {
+            old.part.way_to(&new.part).is_some()
+                || (new.part.way_to(&old.part).is_some()
+                    && (new.service == old.service || !self.was_mounted(&new.part)))
+        };
+        let may_have_data = match old.part.store {
+            Store::Volume(_) => true,
+            Store::Host => old.is_writable,
+            Store::Anonymous(..) => !self
+                .work
+                .project
+                .services
+                .keys()
+                .any(|key| crate::stack::full_name(self.work.project, key) == old.service),
+        };
+        may_have_data && !self.after.iter().chain(&self.staying).any(keeps)
+    }
+
+    fn exists(&self, new: &Use) -> bool {
+        (new.part.volume()).is_some_and(|it| self.work.known.contains(it))
+    }
+
+    /// A volume in use was not just filled, so a directory in it that nobody has mounted is yet to be created.
+    fn is_empty(&self, new: &Use) -> bool {
+        let is_in_use = (self.running().iter()).any(|it| it.part.store == new.part.store);
+        let mut running = self.running().iter();
+        let had_a_part = running.any(|it| new.part.way_to(&it.part).is_some());
+        !self.exists(new) || (is_in_use && !had_a_part)
+    }
+
+    /// The data whose place each new mount takes: what its service had at that path, else what falls out of use at a
+    /// path like it, else anything that falls out of use.
+    fn replacements(&self) -> Vec<Replacement<'_>> {
+        let fallen = Vec::from_iter(self.before.iter().filter(|it| self.falls_out_of_use(it)));
+        let (mut all, mut unmatched) = (Vec::new(), Vec::new());
+        for new in self.after.iter().filter(|it| it.part.store != Store::Host) {
+            let count = all.len();
+            let mut add = |old, from, to| all.push(Replacement { old, new, from, to });
+            let own = seen(self.running(), &new.service, &new.target);
+            let own = own.filter(|(old, part)| {
+                // A bind that only lies around the path was read, not filled, by the service.
+                (old.target == new.target || old.is_writable)
+                    && !reaches(&self.after, &new.service, part)
+            });
+            if let Some((old, part)) = own.clone() {
+                add(old, part, new.part.clone());
+            }
+            if self.was_mounted(&new.part) {
+                continue;
+            }
+            let is_new_service = !(self.before.iter()).any(|it| it.service == new.service);
+            for old in fallen.iter().copied().filter(|it| !it.service.is_empty()) {
+                let has_left = !self.after.iter().any(|it| it.service == old.service);
+                let is_successor = old.service == new.service || (is_new_service && has_left);
+                let shows =
+                    |path| seen(&self.after, &new.service, path).is_some_and(|it| it.0 == new);
+                match (
+                    below(&old.target, &new.target),
+                    below(&new.target, &old.target),
+                ) {
+                    _ if !is_successor || own.as_ref().is_some_and(|it| it.0 == old) => {}
+                    (Some(rest), _) if shows(&old.target) => {
+                        add(old, old.part.clone(), new.part.child(rest))
+                    }
+                    (None, Some(rest)) => add(old, old.part.child(rest), new.part.clone()),
+                    _ => {}
+                }
+            }
+            let is_in_use = (self.running().iter()).any(|it| it.part.store == new.part.store);
+            if all.len() == count && new.part.volume().is_some() && !is_in_use {
+                unmatched.push(new);
+            }
+        }
+        let mut left = fallen;
+        left.retain(|old| !all.iter().any(|it| it.old.part == old.part));
+        // A volume that was filled for this deploy accounts for one that was mounted. It tells nothing about one that was not.
+        unmatched.sort_by_key(|it| !self.exists(it));
+        for new in unmatched {
+            let is_filled = self.exists(new);
+            let image = |service: &String| {
+                let mut specs = self.work.facts.deployed.iter().map(|it| &it.spec);
+                specs.find(|it| it.name == *service)?.labels.get(IMAGE)
+            };
+            let wanted = self.work.project.services.keys();
+            let mut wanted =
+                wanted.filter(|key| crate::stack::full_name(self.work.project, key) == new.service);
+            let wanted = wanted.next().map(|key| self.work.project.image_of(key));
+            let likeness = |old: &&Use| {
+                (
+                    old.service == new.service,
+                    old.target == new.target,
+                    image(&old.service) == wanted.as_ref(),
+                )
+            };
+            let candidates = left.iter().copied();
+            let candidates = candidates.filter(|it| !is_filled || !it.service.is_empty());
+            let Some(old) = candidates.rev().max_by_key(likeness) else {
+                continue;
+            };
+            left.retain(|it| !is_filled || it.part != old.part);
+            let (from, to) = (old.part.clone(), new.part.clone());
+            all.push(Replacement { old, new, from, to });
+        }
+        all
+    }
+
+    /// The commands that copy the data of all `replacements`, which lead to one store.
+    fn way_to_carry(&self, replacements: &[&Replacement<'_>], is_stale: bool) -> Option<String> {
+        let Replacement { old, new, .. } = replacements[0];
+        let volume = new
+            .part
+            .volume()
+            .filter(|_| is_stale || !self.exists(new))?;
+        let copies = BTreeSet::from_iter(replacements.iter().map(|it| outermost(&it.from, &it.to)));
+        let host = |name: &String| self.work.facts.swarm.data.as_ref()?.hosts.get(name);
+        let mut import = import(&self.work.project.name, volume);
+        match old.part.volume().and_then(host).filter(|it| !it.is_empty()) {
+            _ if is_stale => import += " --force",
+            Some(host) => import += &format!(" --node {}", quoted(host)),
+            None => {}
+        }
+        let writers = self.running().iter();
+        let writers = writers.filter(|it| it.is_writable && it.part.store == old.part.store);
+        let writers = writers.filter(|it| it.part.volume().is_some() || it.service == old.service);
+        let writers = Vec::from_iter(BTreeSet::from_iter(writers.map(|it| it.service.as_str())));
+        let stop = match writers.join(" ") {
+            names if names.is_empty() => names,
+            names => format!("`starling service stop {names}` and "),
+        };
+        let flag = |name: &str, path: &str| match path {
+            "" => String::new(),
+            _ => format!(" --{name} {}", quoted(path)),
+        };
+        let (from, into) = copies.first()?;
+        let command = match &from.store {
+            Store::Volume(source) if copies.len() == 1 => format!(
+                "run {stop}`starling volume export{}{} {source} | {import}`",
+                flag("path", &from.path),
+                flag("prefix", into)
+            ),
+            Store::Host if copies.len() == 1 && into.is_empty() => format!(
+                "run {stop}`ssh HOST tar -C {} -c . | {import}`",
+                quoted(&quoted(&format!("/{}", from.path)))
+            ),
+            _ if new.part.path.is_empty() && self.running().contains(old) => format!(
+                "stop its writes, and run `starling service cp {} - | {import}`",
+                quoted(&format!("{}:{}/.", old.service, new.target))
+            ),
+            _ => return None,
+        };
+        Some(format!("to carry it over, {command}"))
+    }
+
+    fn loss(&self, replacements: &[&Replacement<'_>], is_stale: bool) -> Loss {
+        let Replacement { old, new, to, .. } = replacements[0];
+        let directories = replacements
+            .iter()
+            .filter(|it| !it.new.directory.is_empty());
+        let parts = directories.map(|it| inside(&it.new.directory, &it.new.part.path));
+        let mut names = Vec::from_iter(parts.chain([new.directory.clone()]));
+        names.extend(new.part.volume().cloned());
+        names.push(format!("{}:{}", new.service, new.target));
+        names.extend(
+            replacements
+                .iter()
+                .filter_map(|it| it.old.part.volume().cloned()),
+        );
+        names.retain(|it| !it.is_empty());
+        let sources = BTreeSet::from_iter(replacements.iter().map(|it| described(&it.from)));
+        let state = match is_stale {
+            true => format!("{}, which is out of date", described(&new.part)),
+            false => format!("{}, which is empty", described(&new.part)),
+        };
+        let confirm = format!("confirm that with `--accept {}`", quoted(&names[0]));
+        let way = match self.way_to_carry(replacements, is_stale) {
+            Some(way) if is_stale => format!("{way}, and {confirm}"),
+            Some(way) => way,
+            None if to.volume().is_some() => format!("copy it to {}, and {confirm}", described(to)),
+            None => "mount a named volume there".into(),
+        };
+        let is_inside = replacements.len() == 1 && replacements[0].from != old.part;
+        Loss {
+            what: format!(
+                "service {} would have {state}, at {}, and not the data in {}",
+                new.service,
+                new.target,
+                listed(sources)
+            ),
+            ways: vec![way],
+            names,
+            unless_empty: (is_inside && self.running().contains(old))
+                .then(|| (old.service.clone(), new.target.clone())),
+        }
+    }
+}
+
+/// The largest directory whose copy puts `from` at `to`, and where that goes in the store of `to`.
+fn outermost(from: &Part, to: &Part) -> (Part, String) {
+    let [mut from_path, mut into] =
+        [from, to].map(|it| Vec::from_iter(it.path.split_terminator('/')));
+    while from_path.last().is_some() && from_path.last() == into.last() {
+        from_path.pop();
+        into.pop();
+    }
+    let whole = Part::whole(from.store.clone());
+    (whole.child(&from_path.join("/")), into.join("/"))
+}
+
+fn described(part: &Part) -> String {
+    let store = match &part.store {
+        Store::Volume(name) => format!("volume {name}"),
+        Store::Host => return format!("/{} of its host", part.path),
+        Store::Anonymous(..) => "an anonymous volume".into(),
+    };
+    match part.path.as_str() {
+        "" => store,
+        path => format!("./{path} of {store}"),
+    }
+}
+
+/// The losses, and whether any data falls out of use. It also warns of what is no loss, and records the mounts.
+pub(super) fn compare(
+    work: &mut Work<'_>,
+    stack: &Stack,
+    after: &mut StackRecord,
+) -> (Vec<Loss>, bool) {
+    let sides = Sides::of(work, stack);
+    let replacements = sides.replacements();
+    let (mut lost, mut warnings) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    let mut superseded = work.before.superseded.clone();
+    let warning = |service: &String, message| Warning {
+        about: format!("service {service}"),
+        message,
+    };
+    for replacement @ Replacement { old, new, from, .. } in &replacements {
+        let is_stale = (new.part.volume()).is_some_and(|it| work.before.superseded.contains(it));
+        let is_stale = is_stale && sides.exists(new);
+        if is_stale || sides.is_empty(new) {
+            lost.entry((&new.part.store, is_stale))
+                .or_default()
+                .push(replacement);
+            continue;
+        }
+        superseded.extend(old.part.volume().cloned());
+        let message = format!(
+            "{} replaces {} at {}, and has only the data that was put into it",
+            described(&new.part),
+            described(from),
+            new.target
+        );
+        warnings.push(warning(&new.service, message));
+    }
+    let mut losses = Vec::from_iter(
+        lost.iter()
+            .map(|((_, is_stale), all)| sides.loss(all, *is_stale)),
+    );
+    let fallen = Vec::from_iter(sides.before.iter().filter(|it| sides.falls_out_of_use(it)));
+    for old in fallen.iter().filter(|it| sides.running().contains(it)) {
+        if old.part.volume().is_some() && !replacements.iter().any(|it| it.old.part == old.part) {
+            let message = format!(
+                "the files no longer mount {}, which keeps its data",
+                described(&old.part)
+            );
+            warnings.push(warning(&old.service, message));
+        }
+    }
+    let missing = work.facts.swarm.data.iter().flat_map(|it| &it.missing);
+    for name in missing.filter(|it| !work.known.contains(*it)) {
+        let mut declared = work.project.volumes.values();
+        if declared.any(|it| it.external && it.name == *name)
+            && sides.after.iter().any(|it| it.part.volume() == Some(name))
+        {
+            losses.push(Loss {
+                what: format!("volume {name} is declared as external, but no node has it, so it would start empty"),
+                ways: vec![format!("create it with `starling volume create {name}`")],
+                names: vec![name.clone()],
+                unless_empty: None,
+            });
+        }
+    }
+    after.mounts = sides.after.iter().filter_map(Use::record).collect();
+    superseded.retain(|name| {
+        work.known.contains(name) && !after.mounts.iter().any(|it| it.volume == *name)
+    });
+    superseded.sort();
+    superseded.dedup();
+    superseded.truncate(MAX_SUPERSEDED);
+    after.superseded = superseded;
+    let leaves_data = !fallen.is_empty();
+    work.warnings.extend(warnings);
+    (losses, leaves_data)
+}

@@ -1,0 +1,91 @@
+//! The one comparison of what a stack has with what a deploy would give it.
+//!
+//! A *loss* is data that falls out of use while an empty volume begins, a port that opens wider than the file asks, or a
+//! setting that the file still asks for and this deploy would not bring. What a commit plainly changes or removes is none.
+//! Before is the running services' specs and the stack's record, and after is the new specs and the new record.
+
+mod changes;
+mod data;
+mod mounts;
+mod ports;
+mod settings;
+
+pub(super) use data::import;
+pub use settings::keep_secrets;
+pub(super) use settings::{Upload, lacking};
+
+use std::fmt;
+
+use api_types::stack_record::StackRecord;
+
+use super::Work;
+use super::files::Checkout;
+use super::places::quoted;
+use crate::stack::Stack;
+
+/// The names that one line lists.
+const MAX_LISTED: usize = 12;
+
+/// Something that a deploy would take away unasked.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Loss {
+    /// What would happen.
+    what: String,
+    /// The ways on, besides accepting it. Commands and flags are in backticks.
+    ways: Vec<String>,
+    /// The names by which `--accept` knows it. The first one is shown. Without any, it cannot be accepted.
+    names: Vec<String>,
+    /// A running service and a path in it. It is no loss if the service has no file there.
+    pub unless_empty: Option<(String, String)>,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let accept = self.names.first();
+        let accept = accept.map(|it| format!("accept that with `--accept {}`", quoted(it)));
+        let ways = Vec::from_iter(self.ways.iter().cloned().chain(accept));
+        write!(f, "{}: {}", self.what, ways.join("; or "))
+    }
+}
+
+/// The first of `names`, and how many more there are.
+pub(super) fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let mut names = Vec::from_iter(names.into_iter().map(|it| it.as_ref().to_owned()));
+    let more = names.split_off(names.len().min(MAX_LISTED)).len();
+    match more {
+        0 => names.join(", "),
+        _ => format!("{} and {more} more", names.join(", ")),
+    }
+}
+
+/// Fills in the report's losses and changes, and completes `after`. While `stack` lacks mounts that were refused, only
+/// the settings are compared.
+pub(super) fn compare(
+    work: &mut Work<'_>,
+    stack: &Stack,
+    after: &mut StackRecord,
+    checkout: &dyn Checkout,
+) {
+    let files = Vec::from_iter(settings::of_files(work, after, checkout));
+    let variables = settings::of_variables(work, checkout);
+    let is_whole = work.refusals.is_empty();
+    let data = is_whole.then(|| data::compare(work, stack, after));
+    let (data, leaves_data) = data.unwrap_or_default();
+    let ports = ports::compare(work, stack, !files.is_empty());
+    let opens_port = !ports::widened(work, stack).is_empty();
+    let unread = settings::of_unread_override(work, leaves_data || opens_port);
+    let uploads = Vec::from_iter(work.uploads.iter().filter_map(settings::of_upload));
+    let all = [
+        files,
+        Vec::from_iter(unread),
+        variables,
+        uploads,
+        data,
+        ports,
+    ];
+    let options = work.options;
+    let is_accepted = |name: &String| options.accept.contains(name) || options.empty.contains(name);
+    let all = all.into_iter().flatten();
+    work.report.losses = all.filter(|it| !it.names.iter().any(is_accepted)).collect();
+    work.report.changes = changes::list(work, stack, after);
+}

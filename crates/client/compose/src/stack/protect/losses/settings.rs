@@ -1,0 +1,337 @@
+//! Settings that the files still ask for, and that this deploy would not bring.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::service::Service;
+use api_types::stack_record::{
+    RecordedFile, RecordedUpload, RecordedVariable, StackRecord, TRACKED,
+};
+
+use super::{Loss, listed};
+use crate::paths::join;
+use crate::stack::protect::files::{
+    Checkout, FileKind, Found, Source, inside, is_placeholder, is_within,
+};
+use crate::stack::protect::git::was_deleted;
+use crate::stack::protect::places::{quoted, shown_from};
+use crate::stack::protect::{Work, fallbacks};
+use crate::stack::secrets_and_configs::is_version_of;
+use crate::{Files, Project};
+
+/// Why a checkout lacks a file of an upload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::stack::protect) enum Lack {
+    /// Git tracks it.
+    NotCheckedOut,
+    /// It is in a submodule that was not fetched.
+    Submodule,
+    /// The checkout has only Git LFS's pointer to it.
+    Pointer,
+    /// An earlier deploy had it from somewhere else.
+    Elsewhere,
+}
+
+/// The files of one source.
+pub(in crate::stack::protect) struct Upload {
+    /// Those that the running services have.
+    pub(in crate::stack::protect) before: Option<RecordedUpload>,
+    pub(in crate::stack::protect) after: RecordedUpload,
+    /// Those that the deploy lacks, and does not keep. An empty path is the source itself.
+    pub(in crate::stack::protect) lacking: BTreeMap<String, Lack>,
+}
+
+/// The files that should be among those `found`. `is_gone` says that a source which was uploaded whole has vanished.
+pub(in crate::stack::protect) fn lacking(
+    source: &Source<'_>,
+    before: Option<&RecordedUpload>,
+    found: &Found,
+    is_gone: bool,
+) -> Result<BTreeMap<String, Lack>, String> {
+    let mut all = BTreeMap::new();
+    // An empty directory that is uploaded whole may always have been empty.
+    let may_be_empty = !is_gone && !found.entries.is_empty();
+    for RecordedFile { path, origin, .. } in before.into_iter().flat_map(|it| &it.files) {
+        let whole = inside(&source.path, path);
+        if !path.ends_with('/')
+            && source.stat(path)?.is_none()
+            && (is_gone || !was_deleted(source.checkout, &whole, origin))
+        {
+            all.insert(path.clone(), Lack::Elsewhere);
+        }
+    }
+    // Without a list, only the loss of all files shows.
+    let has_none =
+        (found.entries.iter()).all(|it| it.path.is_empty() && it.kind == FileKind::Directory);
+    if before.is_some_and(|it| it.is_partial) && all.is_empty() && has_none && !may_be_empty {
+        all.insert(String::new(), Lack::Elsewhere);
+    }
+    for path in source
+        .tracked
+        .iter()
+        .flatten()
+        .filter(|it| !is_placeholder(it))
+    {
+        if source.stat(path)?.is_none() {
+            all.insert(path.clone(), Lack::NotCheckedOut);
+        }
+    }
+    all.extend(found.pointers.iter().map(|it| (it.clone(), Lack::Pointer)));
+    if let Ok(Some(git)) = source.checkout.repository() {
+        let unfetched = git.unfetched_at(&source.path);
+        all.retain(|path, _| !is_within(path, &unfetched));
+        all.extend(unfetched.into_iter().map(|it| (it, Lack::Submodule)));
+    }
+    all.retain(|path, _| !is_within(path, &source.omitted));
+    Ok(all)
+}
+
+fn keep(name: &str) -> String {
+    format!("keep what the swarm has with `--keep {}`", quoted(name))
+}
+
+pub(super) fn of_upload(
+    Upload {
+        before,
+        after,
+        lacking,
+    }: &Upload,
+) -> Option<Loss> {
+    let (source, why) = (&after.source, lacking.values().min()?);
+    let paths = Vec::from_iter(lacking.keys().map(|it| inside(source, it)));
+    let (whose, fetch) = match why {
+        Lack::NotCheckedOut => (
+            "Git tracks",
+            "check that out, as with `git sparse-checkout disable`",
+        ),
+        Lack::Submodule => (
+            "a submodule has",
+            "run `git submodule update --init --recursive`",
+        ),
+        Lack::Pointer => ("Git LFS has", "run `git lfs pull`"),
+        Lack::Elsewhere => ("the running stack has", "bring that back"),
+    };
+    let mut ways = vec![fetch.to_owned()];
+    if before.as_ref().is_some_and(|it| !it.secret.is_empty()) {
+        // The checkout's own version may be newer than the swarm's.
+        ways.insert(usize::from(*why != Lack::Elsewhere), keep(source));
+    }
+    let mut names = vec![source.clone()];
+    if let [only] = &paths[..] {
+        names.insert(0, only.clone());
+    }
+    Some(Loss {
+        what: format!("this checkout lacks {}, which {whose}", listed(paths)),
+        ways,
+        names,
+        unless_empty: None,
+    })
+}
+
+/// The flags that name these files, given as absolute paths.
+fn flags<'a>(project: &Project, files: impl Iterator<Item = &'a String>) -> String {
+    let flag = |path: &String| {
+        let shown = shown_from(&project.inputs.working_directory, path);
+        format!("-c {}", quoted(shown.trim_start_matches("./")))
+    };
+    Vec::from_iter(files.map(flag)).join(" ")
+}
+
+/// A Compose file is lost unless it was deleted, or the command names another in its place.
+pub(super) fn of_files(
+    work: &Work<'_>,
+    after: &StackRecord,
+    checkout: &dyn Checkout,
+) -> Option<Loss> {
+    let (project, before) = (work.project, &work.before.files);
+    let lacks =
+        |all: &[RecordedFile], file: &RecordedFile| !all.iter().any(|it| it.path == file.path);
+    let has_new = after.files.iter().any(|it| lacks(before, it));
+    if project.files.iter().any(|it| it == "-") || (has_new && project.inputs.names_files) {
+        return None;
+    }
+    let (mut lost, mut all, mut are_here) = (Vec::new(), Vec::new(), true);
+    for file in before {
+        let path = join(&project.directory, &file.path);
+        let is_here = checkout.stat(&path, true) != Ok(None);
+        // Without Git, a missing file that the only other one replaces was renamed.
+        let is_renamed = has_new && matches!(checkout.repository(), Ok(None)) && before.len() == 1;
+        if lacks(&after.files, file) {
+            if !is_here && (is_renamed || was_deleted(checkout, &path, &file.origin)) {
+                continue;
+            }
+            lost.push(file.path.clone());
+            are_here &= is_here;
+        }
+        all.push(path);
+    }
+    let flags = flags(project, all.iter());
+    (!lost.is_empty()).then(|| Loss {
+        what: format!(
+            "the stack was deployed with {}, which this deploy lacks",
+            listed(&lost)
+        ),
+        ways: vec![match are_here {
+            true => format!("name all files, with `{flags}`"),
+            false => format!("bring that back, and name all files, with {flags}"),
+        }],
+        names: lost,
+        unless_empty: None,
+    })
+}
+
+/// Without a record, nothing says whether the override file was in use, as under Compose. `is_missed` says that data or a
+/// private port would go without it.
+pub(super) fn of_unread_override(work: &Work<'_>, is_missed: bool) -> Option<Loss> {
+    let project = work.project;
+    let path = project.inputs.unread_override.as_ref()?;
+    let shown = shown_from(&project.directory, path);
+    (is_missed && work.facts.swarm.record.is_none()).then(|| Loss {
+        what: format!(
+            "without {shown}, the stack would not have all of its volumes and private ports"
+        ),
+        ways: vec![format!(
+            "name it, with `{}`",
+            flags(project, project.files.iter().chain([path]))
+        )],
+        names: vec![shown],
+        unless_empty: None,
+    })
+}
+
+fn is_lost(work: &Work<'_>, variable: &RecordedVariable, checkout: &dyn Checkout) -> bool {
+    let (
+        project,
+        RecordedVariable {
+            name, file, origin, ..
+        },
+    ) = (work.project, variable);
+    let path = join(&project.directory, file);
+    let (is_asked, is_set, is_read) = match variable.is_env_file {
+        true => {
+            let names = project.inputs.env_files.get(&path);
+            let is_set = names.into_iter().flatten().any(|it| it.0 == *name);
+            (
+                names.is_some(),
+                is_set,
+                checkout.stat(&path, true) != Ok(None),
+            )
+        }
+        false => {
+            let used = work.use_of(name);
+            let is_read = project.env_files.contains(&path);
+            (used.is_some(), used.is_some_and(|it| it.is_set), is_read)
+        }
+    };
+    let is_named = |names: &BTreeSet<String>| names.contains(name) || names.contains(file);
+    if is_set {
+        return is_asked && work.is_supplied(variable) && !is_named(&work.options.keep);
+    }
+    let is_removed = match is_read {
+        true => origin == TRACKED,
+        false => {
+            origin == TRACKED
+                && checkout.stat(&path, true) == Ok(None)
+                && was_deleted(checkout, &path, origin)
+        }
+    };
+    is_asked && !is_removed && !is_named(&work.options.accept)
+}
+
+/// One loss for each file of variables, and for each variable of the client's environment.
+pub(super) fn of_variables(work: &Work<'_>, checkout: &dyn Checkout) -> Vec<Loss> {
+    let known = fallbacks(work.before, &work.facts.deployed);
+    let mut groups = BTreeMap::<_, BTreeSet<_>>::new();
+    for variable in (work.before.variables.iter()).filter(|it| is_lost(work, it, checkout)) {
+        let RecordedVariable { name, file, .. } = variable;
+        let can_keep = known.iter().any(|it| (&it.name, &it.file) == (name, file));
+        let group = if can_keep && !file.is_empty() {
+            file
+        } else {
+            name
+        };
+        groups
+            .entry((!can_keep, group, file))
+            .or_default()
+            .insert(name);
+    }
+    let loss =
+        |((is_unknown, group, file), names): ((bool, &String, &String), BTreeSet<&String>)| {
+            let from = if file.is_empty() {
+                "the environment"
+            } else {
+                file
+            };
+            let set = "set that again".to_owned();
+            Loss {
+                what: format!(
+                    "the stack has {} from {from}, which this deploy lacks",
+                    listed(names)
+                ),
+                ways: if is_unknown {
+                    vec![set]
+                } else {
+                    vec![keep(group), set]
+                },
+                names: vec![group.clone()],
+                unless_empty: None,
+            }
+        };
+    groups.into_iter().map(loss).collect()
+}
+
+/// Lets the secrets and configs whose file or variable is missing stay as the `deployed` services have them. Returns
+/// those that `kept` does not name, as losses.
+pub fn keep_secrets(
+    project: &mut Project,
+    deployed: &[Service],
+    kept: &BTreeSet<String>,
+    files: &dyn Files,
+) -> Vec<Loss> {
+    let containers = deployed
+        .iter()
+        .flat_map(|it| &it.spec.task_template.container_spec);
+    let secrets = containers
+        .clone()
+        .flat_map(|it| &it.secrets)
+        .map(|it| &it.secret_name);
+    let configs = containers
+        .flat_map(|it| &it.configs)
+        .map(|it| &it.config_name);
+    let mut losses = Vec::new();
+    for (kind, declared, running) in [
+        ("secret", &mut project.secrets, BTreeSet::from_iter(secrets)),
+        ("config", &mut project.configs, BTreeSet::from_iter(configs)),
+    ] {
+        for (key, wanted) in declared.iter_mut().filter(|it| !it.1.external) {
+            let variables = project.included.get(&format!("{kind}s.{key}"));
+            let variables = variables.map_or(&project.environment, |it| it);
+            let name = match (&wanted.environment, &wanted.file) {
+                (name, _)
+                    if !name.is_empty() && variables.get(name).is_none_or(String::is_empty) =>
+                {
+                    name.clone()
+                }
+                (_, file) if !file.is_empty() && files.read(file) == Ok(None) => {
+                    shown_from(&project.directory, file)
+                }
+                _ => continue,
+            };
+            let versions = running.iter().filter(|it| is_version_of(it, &wanted.name));
+            let Some(version) = versions.max_by_key(|it| (it.len(), **it)) else {
+                continue;
+            };
+            let keeps_variables = !wanted.environment.is_empty() && kept.contains("./.env");
+            if !kept.contains(&name) && !keeps_variables {
+                losses.push(Loss {
+                    what: format!(
+                        "the stack has {kind} {version} from {name}, which this deploy lacks"
+                    ),
+                    ways: vec![keep(&name), "bring that back".into()],
+                    ..Loss::default()
+                });
+            }
+            (wanted.name, wanted.external) = ((*version).clone(), true);
+        }
+    }
+    losses
+}

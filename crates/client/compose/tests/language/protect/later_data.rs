@@ -1,0 +1,169 @@
+//! Later deploys of a protected stack: its data.
+
+use api_types::stack_record::StackVolumes;
+
+use super::swarm::Swarm;
+use super::{has, service};
+
+/// Each service is `NAME VOLUME...`.
+fn file(services: &str) -> String {
+    let one = |text: &str| {
+        let (name, volumes) = text.split_once(' ').unwrap_or((text, ""));
+        service(name, &volumes.replace(' ', ", "))
+    };
+    Vec::from_iter(services.split("; ").map(one)).join(", ")
+}
+
+fn deployed(services: &str) -> Swarm {
+    let mut swarm = Swarm::with(&[]);
+    swarm.deploy(&file(services), "--protect").unwrap();
+    swarm
+}
+
+#[test]
+fn data_is_carried_to_the_volume_that_takes_its_place() {
+    for (before, after, export, volume) in [
+        ("db named:/d", "db other:/d", "app_named", "app_other"),
+        ("db named:/d", "pg other:/e", "app_named", "app_other"),
+        ("db /d", "pg /d", "app_db.at.d", "app_pg.at.d"),
+        ("db named:/d", "db /d", "app_named", "app_db.at.d"),
+        (
+            "db ./pg:/pg/data",
+            "db named:/pg",
+            "--prefix data app_dir.pg",
+            "app_named",
+        ),
+        (
+            "db ./all:/d",
+            "db named:/d/rows",
+            "--path rows app_dir.all",
+            "app_named",
+        ),
+        (
+            "db named:/d",
+            "db named:/d other:/d/up",
+            "--path up app_named",
+            "app_other",
+        ),
+        (
+            "a named:/d; b named:/d",
+            "a named:/d; b other:/d",
+            "app_named",
+            "app_other",
+        ),
+        (
+            "db named:/d",
+            "db ./x/y:/d; b ./x:/e",
+            "--prefix y app_named",
+            "app_dir.x",
+        ),
+    ] {
+        let mut swarm = deployed(before);
+        let refusal = swarm.deploy(&file(after), "").unwrap_err();
+        let import = "starling volume import --label com.docker.stack.namespace=app";
+        has(
+            &refusal,
+            &format!("`starling volume export {export} | {import} {volume}`"),
+        );
+        has(&refusal, "`starling service stop app_");
+        assert_eq!(refusal.lines().count(), 1, "{refusal}");
+        let accept = refusal
+            .rsplit("`--accept ")
+            .next()
+            .unwrap()
+            .trim_end_matches('`');
+        deployed(before)
+            .deploy(&file(after), &format!("--accept={accept}"))
+            .unwrap();
+        swarm.facts.swarm.volumes = vec![volume.into()];
+        swarm.deploy(&file(after), "").unwrap();
+    }
+}
+
+#[test]
+fn what_a_commit_plainly_changes_or_removes_is_no_loss() {
+    for (before, after) in [
+        ("db named:/d", "pg named:/d"),
+        ("db named:/d", "db named:/e"),
+        ("db named:/d", "db named:/d other:/e"),
+        ("db named:/d other:/e", "db named:/e other:/d"),
+        ("db named:/d; cache other:/d", "db named:/d"),
+        ("db named:/d other:/e", "db named:/d"),
+        ("db ./x:/d", "db ./x:/d ./x/y:/d/y"),
+        ("db ./x:/d", "a ./x/a:/d; b ./x/b:/d"),
+        ("a named:/d; b named:/d", "a named:/d; c other:/d"),
+    ] {
+        let outcome = deployed(before).deploy(&file(after), "");
+        assert_eq!(outcome, Ok(()), "{before} -> {after}");
+    }
+    // A volume that an earlier commit has removed is not missed by a later one.
+    let mut swarm = deployed("db named:/d; cache ./x:/d");
+    swarm.facts.swarm.volumes = vec!["app_dir.x".into(), "app_named".into()];
+    swarm.deploy(&file("db named:/d"), "").unwrap();
+    has(&swarm.said, "no longer mount volume app_dir.x");
+    swarm.deploy(&file("db named:/d; mail ./y:/d"), "").unwrap();
+}
+
+#[test]
+fn each_loss_is_accepted_by_itself() {
+    let (mut swarm, after) = (
+        deployed("a named:/d; b ./x:/d"),
+        file("a other:/d; b ./y:/d"),
+    );
+    assert_eq!(swarm.deploy(&after, "").unwrap_err().lines().count(), 2);
+    let refusal = swarm.deploy(&after, "--accept=y").unwrap_err();
+    assert!(
+        refusal.contains("app_other") && !refusal.contains("app_dir.y"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn a_reverted_rename_does_not_return_to_the_old_data() {
+    let mut swarm = deployed("db named:/d");
+    swarm.facts.swarm.volumes = vec!["app_named".into(), "app_other".into()];
+    for _ in 0..2 {
+        swarm.deploy(&file("db other:/d"), "").unwrap();
+    }
+    let refusal = swarm.deploy(&file("db named:/d"), "").unwrap_err();
+    has(&refusal, "out of date");
+    has(
+        &refusal,
+        "app_named --force`, and confirm that with `--accept app_named`",
+    );
+    // After a start without data, the way back is open.
+    let mut swarm = deployed("db named:/d");
+    swarm.facts.swarm.volumes = vec!["app_named".into()];
+    swarm
+        .deploy(&file("db other:/d"), "--accept=app_other")
+        .unwrap();
+    swarm.deploy(&file("db named:/d"), "").unwrap();
+}
+
+#[test]
+fn the_data_of_a_removed_service_or_a_migrated_project_is_missed() {
+    let mut swarm = deployed("db named:/d; web");
+    swarm.facts.swarm.volumes = vec!["app_named".into()];
+    swarm.facts.deployed.retain(|it| it.spec.name == "app_web");
+    has(
+        &swarm.deploy(&file("db other:/d; web"), "").unwrap_err(),
+        "export app_named",
+    );
+
+    let more = "compose.override.yaml={services: {db: {volumes: [named:/d]}}}";
+    let mut swarm = Swarm::with(&[more]);
+    swarm.facts.swarm.data = Some(StackVolumes {
+        hosts: [("app_named".into(), "m2".into())].into(),
+        own: vec!["app_named".into()],
+        missing: vec!["outer".into()],
+    });
+    let refusal = swarm.deploy(&file("db other:/d"), "--protect").unwrap_err();
+    has(&refusal, "`-c compose.yaml -c compose.override.yaml`");
+    has(&refusal, "app_other --node m2`");
+    let both = "--protect -c=compose.yaml -c=compose.override.yaml";
+    let refusal = swarm
+        .deploy(&file("db other:/d outer:/e"), both)
+        .unwrap_err();
+    has(&refusal, "`starling volume create outer`");
+    swarm.deploy(&file("db other:/d"), both).unwrap();
+}
