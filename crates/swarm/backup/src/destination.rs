@@ -94,11 +94,16 @@ impl DestinationClient {
         Ok(BackupFile::among(files, "", retention::ENDING))
     }
 
-    /// Writes, reads, lists and deletes a small file, as a backup will.
+    /// Writes, reads, lists and deletes a small file, as a backup of the state will.
     ///
     /// # Errors
     /// If one of these fails.
     pub async fn probe(&self, cluster: &str) -> Result<()> {
+        self.probe_for(cluster, false).await
+    }
+
+    /// With `has_volumes`, it also tries the other requests that their restore needs.
+    pub(crate) async fn probe_for(&self, cluster: &str, has_volumes: bool) -> Result<()> {
         // It is not created, because a share that is not mounted looks the same.
         if let Kind::Directory(directory) = &self.0
             && !on_disk("find", directory.clone(), disk::exists).await?
@@ -111,13 +116,27 @@ impl DestinationClient {
         let name = format!("{PROBE}{cluster}");
         self.put(&name, name.clone().into_bytes()).await?;
         let (read, listed) = (self.get(&name, name.len()).await, self.list(PROBE).await);
+        let restores = match has_volumes {
+            true => self.serves_restores(&name).await,
+            false => Ok(true),
+        };
         self.delete(&name).await?;
-        match read? == name.as_bytes() && listed?.contains(&name) {
+        match read? == name.as_bytes() && listed?.contains(&name) && restores? {
             true => Ok(()),
             false => Err(DestinationError(
                 "the destination does not return what was stored in it".into(),
             )),
         }
+    }
+
+    /// Reads a part of the probe `name`, a range beyond its end, a missing file, and its size.
+    async fn serves_restores(&self, name: &str) -> Result<bool> {
+        let content = name.as_bytes();
+        let is = |read: Option<Vec<u8>>, part: &[u8]| read.as_deref() == Some(part);
+        Ok(is(self.read_range(name, 3, 5).await?, &content[3..8])
+            && is(self.read_range(name, 0, 2 * name.len()).await?, content)
+            && self.read(&format!("{name}-absent"), 1).await?.is_none()
+            && self.files(name).await? == [(name.to_owned(), name.len() as u64)])
     }
 
     /// Encrypts and stores an archive, then reads it back, decrypts it and verifies it.

@@ -32,7 +32,8 @@ pub fn open_destination(
             return Err(DestinationError("the passphrase is empty".into()));
         }
         let client = DestinationClient::at(&location)?;
-        client.probe(&format!("{:x}", backoff::random())).await?;
+        let id = format!("{:x}", backoff::random());
+        client.probe_for(&id, true).await?;
         let destination = match first_keys(&client).await? {
             Some((name, files)) => {
                 let open = move || {

@@ -10,7 +10,7 @@ use answer::Page;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use md5::{Digest, Md5};
 use model::backup::S3Access;
-use reqwest::header::HeaderMap;
+use reqwest::header::{CONTENT_RANGE, HeaderMap};
 use reqwest::{Certificate, Client, RequestBuilder, StatusCode, Url, redirect};
 use retries::{Fault, Retries};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
@@ -36,6 +36,8 @@ const MAX_LIST_BYTES: usize = 32 << 20;
 const ENTRY_BYTES: usize = 40;
 /// The most pages of a list. S3 puts 1,000 files on each, so only a server that never ends its list reaches this.
 const MAX_PAGES: usize = 1000;
+
+const NO_RANGES: &str = "the server does not serve ranges of files, which a restore needs: use another server, or remove the proxy that drops the header Range";
 
 /// How to reach an S3 server.
 pub struct S3Settings<'a> {
@@ -168,10 +170,12 @@ impl S3Folder {
         };
         let answer = self.exchange("read", &key, request, limit).await?;
         match answer.status {
-            StatusCode::OK if offset.is_some_and(|offset| offset > 0) => {
-                Err(self.failed("read", &key, "the server does not serve ranges of files"))
+            StatusCode::OK | StatusCode::PARTIAL_CONTENT => {
+                match answer.begins_at(offset.unwrap_or(0)) {
+                    true => Ok(Some(answer.body)),
+                    false => Err(self.failed("read", &key, NO_RANGES)),
+                }
             }
-            StatusCode::OK | StatusCode::PARTIAL_CONTENT => Ok(Some(answer.body)),
             StatusCode::RANGE_NOT_SATISFIABLE => Ok(Some(Vec::new())),
             StatusCode::NOT_FOUND if answer::lacks_file(&answer.text()) => Ok(None),
             _ => Err(self.refused("read", &key, &answer)),
@@ -328,6 +332,15 @@ impl Answer {
             headers: std::mem::take(response.headers_mut()),
             body,
         })
+    }
+
+    /// Whether the body is the file from `offset` on. Some servers answer a range with the status 200.
+    fn begins_at(&self, offset: u64) -> bool {
+        let Some(range) = self.headers.get(CONTENT_RANGE) else {
+            return offset == 0 || self.status == StatusCode::PARTIAL_CONTENT;
+        };
+        let range = range.to_str().ok().and_then(|it| it.strip_prefix("bytes "));
+        range.and_then(|it| it.split_once('-')?.0.parse().ok()) == Some(offset)
     }
 
     fn text(&self) -> Cow<'_, str> {

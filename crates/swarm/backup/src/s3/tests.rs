@@ -178,6 +178,20 @@ async fn only_a_missing_key_is_an_absent_file() {
 }
 
 #[tokio::test]
+async fn the_content_range_tells_where_an_answer_begins_whatever_its_status() {
+    for status in ["200 OK", "206 Partial"] {
+        let answer = |range| format!("{status}\r\ncontent-range: {range}\r\n\r\nabc");
+        let answers = ["bytes 5-7/9", "bytes 0-8/9", "bytes 50-52/99", "5-7"].map(answer);
+        let (folder, _) = served(&answers.each_ref().map(String::as_str)).await;
+        let read = || folder.read("one", Some(5), 3);
+        assert_eq!(read().await.unwrap().unwrap(), b"abc");
+        for _ in 1..answers.len() {
+            assert!(read().await.unwrap_err().0.contains("ranges"));
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_patient_client_repeats_a_request_whose_answer_was_cut() {
     let cut = "200 OK\r\ncontent-length: 3\r\n\r\na";
     let (mut folder, _) = served(&[cut, cut, "200 OK\r\n\r\nabc"]).await;

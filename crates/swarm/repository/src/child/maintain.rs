@@ -1,6 +1,6 @@
 //! Prunes and checks a repository.
 
-use super::files::{self, MAX_FILE_BYTES};
+use super::files::{self, Files, MAX_FILE_BYTES};
 use super::lock::{self, Purpose};
 use super::open::{damage as unreadable, failure, open};
 use super::packs::{self, Index};
@@ -76,7 +76,7 @@ fn select(mut packs: Vec<(Id, u32)>, share: Share, changed: &[Id]) -> Vec<(Id, u
 
 pub(super) fn check(session: &'static Session, share: Share) -> Result<()> {
     session.is_checking.store(true, Relaxed);
-    let (repository, _) = open(session, Purpose::Check)?;
+    let (repository, backend) = open(session, Purpose::Check)?;
     let records = damage::records(session)?;
     let changed = Vec::from_iter(records.iter().filter_map(|it| damage::pack_of(it)));
     let packs = select(files::list(session, FileType::Pack)?, share, &changed);
@@ -98,6 +98,7 @@ pub(super) fn check(session: &'static Session, share: Share) -> Result<()> {
     }
     let results = repository.check(CheckOptions::default());
     judge(session, &results.map_err(unreadable(session))?)?;
+    verify_range(session, &backend)?;
     for record in records.iter().filter(|_| share.percent >= 100) {
         session.remove(record)?;
     }
@@ -138,6 +139,24 @@ fn verify_packs(session: &Session, packs: Vec<(Id, u32)>) -> Result<()> {
         verify();
     });
     isolation::lock(&session.noted).take().map_or(Ok(()), Err)
+}
+
+/// Reads a part from inside the smallest pack, as a restore does. The rest of a check reads only whole files.
+fn verify_range(session: &Session, backend: &Files) -> Result<()> {
+    let packs = files::list(session, FileType::Pack)?.into_iter();
+    let Some((id, size)) = packs.filter(|it| it.1 > 2).min_by_key(|it| it.1) else {
+        return Ok(());
+    };
+    let whole = packs::read(session, &id)?.unwrap_or_default();
+    let inner = whole.get(1..size as usize - 1);
+    let inner = inner.ok_or_else(|| damage::changed(session, &id))?;
+    match backend.range(&id, false, 1, inner.len() as u32)? == inner {
+        true => Ok(()),
+        false => Err(Error::other(format!(
+            "{} answers a range of a file with other bytes, so no backup can be restored: use another server",
+            session.place()
+        ))),
+    }
 }
 
 /// Turns the first error of rustic_core's check into ours. Warnings are ignored, because they are about packs that an

@@ -15,6 +15,20 @@ pub(super) struct State {
     pub(super) refuses_lists: bool,
     /// What the names of the files that cannot be read begin with.
     pub(super) unreadable: Option<&'static str>,
+    pub(super) ranges: Ranges,
+}
+
+/// How the server answers a request for a range.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Ranges {
+    #[default]
+    Served,
+    /// With the status 200, as `rclone serve s3` does.
+    Unmarked,
+    /// With the whole file.
+    Ignored,
+    /// With the status 206, and the start of the file.
+    Misplaced,
 }
 
 pub(super) struct Bucket(Arc<Mutex<State>>, pub(super) Location);
@@ -58,9 +72,23 @@ fn serve(stream: TcpStream, state: &Mutex<State>) -> io::Result<()> {
     let length = between(&head, "content-length: ", "\r").map_or(0, |it| it.parse().unwrap());
     let mut body = vec![0; length];
     reader.read_exact(&mut body)?;
-    let (status, body) = answer(&head, body, &mut state.lock().unwrap());
+    let mut state = state.lock().unwrap();
+    let (mut status, body) = answer(&head, body, &mut state);
+    let mut range = String::new();
+    if status == 206 && state.ranges == Ranges::Unmarked {
+        let first: usize = between(&head, "range: bytes=", "-")
+            .unwrap()
+            .parse()
+            .unwrap();
+        range = format!(
+            "content-range: bytes {first}-{}/*\r\n",
+            first + body.len() - 1
+        );
+        status = 200;
+    }
+    drop(state);
     let head = format!(
-        "HTTP/1.0 {status} -\r\ncontent-length: {}\r\n\r\n",
+        "HTTP/1.0 {status} -\r\n{range}content-length: {}\r\n\r\n",
         body.len()
     );
     (&stream).write_all(&[head.as_bytes(), &body].concat())
@@ -102,12 +130,19 @@ fn answer(head: &str, body: Vec<u8>, state: &mut State) -> (u16, Vec<u8>) {
         return (403, Vec::new());
     }
     let range = between(head, "range: bytes=", "\r").and_then(|it| it.split_once('-'));
-    match (state.files.get(key), range) {
+    match (
+        state.files.get(key),
+        range.filter(|_| state.ranges != Ranges::Ignored),
+    ) {
         (None, _) => (404, "<Code>NoSuchKey</Code>".into()),
         (Some(file), None) => (200, file.clone()),
         (Some(file), Some((first, last))) => {
             let end = file.len().min(last.parse::<usize>().unwrap() + 1);
-            (206, file[first.parse().unwrap()..end].into())
+            let first: usize = first.parse().unwrap();
+            match state.ranges {
+                Ranges::Misplaced => (206, file[..end - first].into()),
+                _ => (206, file[first..end].into()),
+            }
         }
     }
 }

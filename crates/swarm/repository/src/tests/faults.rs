@@ -1,6 +1,6 @@
 //! Damage, interruptions and competing writers.
 
-use super::bucket::Bucket;
+use super::bucket::{Bucket, Ranges};
 use super::*;
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -72,6 +72,28 @@ async fn doubt_never_creates_a_repository() {
     let refused = Fixture::at(|_| bucket.1.clone()).back_up().await;
     assert_eq!(kind(refused), Some(ErrorKind::Other));
     assert!(bucket.state().files.is_empty());
+}
+
+#[tokio::test]
+async fn a_server_is_accepted_and_passes_a_check_only_if_it_can_restore() {
+    let bucket = Bucket::start();
+    let it = Fixture::at(|_| bucket.1.clone());
+    // The repeated content is read from inside its pack.
+    for (name, seed) in [("a", 1), ("b", 2), ("c", 3), ("d", 2)] {
+        it.write(name, noise(seed, 3000));
+    }
+    let made = it.back_up().await.unwrap();
+    for ranges in [Ranges::Unmarked, Ranges::Ignored, Ranges::Misplaced] {
+        let (works, empty) = (ranges == Ranges::Unmarked, Bucket::start());
+        (bucket.state().ranges, empty.state().ranges) = (ranges, ranges);
+        assert_eq!(it.bytes(&made).await.is_ok(), works);
+        // The failed restore has recorded damage, which would fail the check for another reason.
+        (bucket.state().files).retain(|name, _| !name.contains("damaged"));
+        assert_eq!(kind(it.check().await), (!works).then_some(ErrorKind::Other));
+        let opened = backup::open_destination(empty.1.clone(), "passphrase").await;
+        assert_eq!(opened.is_ok(), works);
+        assert!(works || empty.state().files.is_empty());
+    }
 }
 
 #[tokio::test]
