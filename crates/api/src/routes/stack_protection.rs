@@ -14,8 +14,9 @@ use model::volume::copies::MAX_COPIES;
 use model::{Availability, Claim, Feature, Node, NodeState};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The nodes whose distance is measured.
 const MAX_MEASURED: usize = 16;
@@ -132,14 +133,38 @@ fn data_of(
 /// The time in which a node's kernel accepts a connection.
 async fn round_trip(node: &Node) -> Option<Duration> {
     let address = SocketAddr::new(node.status.addr.parse().ok()?, node.status.presence_port?);
-    let mut fastest = CONNECT_LIMIT;
+    fastest_handshake(address).await
+}
+
+/// The kernel measures it, because a busy daemon learns late that it has ended.
+async fn fastest_handshake(address: SocketAddr) -> Option<Duration> {
+    let mut times = Vec::new();
     for _ in 0..CONNECTIONS {
-        let (start, connect) = (Instant::now(), tokio::net::TcpStream::connect(address));
-        tokio::time::timeout(CONNECT_LIMIT, connect)
-            .await
-            .ok()?
-            .ok()?;
-        fastest = fastest.min(start.elapsed());
+        let connect = tokio::net::TcpStream::connect(address);
+        let Ok(Ok(stream)) = tokio::time::timeout(CONNECT_LIMIT, connect).await else {
+            break;
+        };
+        times.extend(engine::round_trip(stream.as_fd()).ok().flatten());
     }
-    Some(fastest)
+    times.into_iter().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_time_that_the_daemon_is_busy_is_no_part_of_a_round_trip() {
+        const BUSY: Duration = Duration::from_millis(50);
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        // It takes the runtime's only thread whenever the measurement waits.
+        tokio::spawn(async {
+            loop {
+                std::thread::sleep(BUSY);
+                tokio::task::yield_now().await;
+            }
+        });
+        let measured = fastest_handshake(listener.local_addr().unwrap()).await;
+        assert!(measured.unwrap() < BUSY / 10, "{measured:?}");
+    }
 }

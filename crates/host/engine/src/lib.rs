@@ -106,6 +106,7 @@ pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, S
 pub use remove::RemoveOptions;
 pub use rename::RenameError;
 pub use sandbox::spec::DEFAULT_SHM_SIZE as SHM_SIZE;
+pub use sandbox::tcp::round_trip;
 pub use sandbox::tuning::{DiskLimit, DiskRate, Tuning};
 pub use sandbox::{MASKED_PATHS, READONLY_PATHS, Support, boot_time};
 pub use stop::StopOptions;

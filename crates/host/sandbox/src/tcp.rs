@@ -21,6 +21,26 @@ pub struct Contact {
 /// # Errors
 /// Fails if `socket` is not one of TCP.
 pub fn contact(socket: BorrowedFd<'_>) -> io::Result<Contact> {
+    let info = info(socket)?;
+    let millis = |count: u32| Duration::from_millis(count.into());
+    Ok(Contact {
+        since_heard: millis(info.tcpi_last_ack_recv.min(info.tcpi_last_data_recv)),
+        since_sent: (info.tcpi_unacked > 0).then(|| millis(info.tcpi_last_data_sent)),
+        probes: info.tcpi_probes,
+    })
+}
+
+/// The round trip of a connected socket as the kernel has measured it, which includes no process's wait for a processor.
+/// It is `None` without a measurement, as after a handshake that was repeated.
+///
+/// # Errors
+/// Fails if `socket` is not one of TCP.
+pub fn round_trip(socket: BorrowedFd<'_>) -> io::Result<Option<Duration>> {
+    let micros = info(socket)?.tcpi_rtt;
+    Ok((micros > 0).then(|| Duration::from_micros(micros.into())))
+}
+
+fn info(socket: BorrowedFd<'_>) -> io::Result<libc::tcp_info> {
     // SAFETY: all fields are integers, for which zeroes are valid.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
     let mut size = size_of_val(&info) as libc::socklen_t;
@@ -34,10 +54,5 @@ pub fn contact(socket: BorrowedFd<'_>) -> io::Result<Contact> {
             &raw mut size,
         )
     })?;
-    let millis = |count: u32| Duration::from_millis(count.into());
-    Ok(Contact {
-        since_heard: millis(info.tcpi_last_ack_recv.min(info.tcpi_last_data_recv)),
-        since_sent: (info.tcpi_unacked > 0).then(|| millis(info.tcpi_last_data_sent)),
-        probes: info.tcpi_probes,
-    })
+    Ok(info)
 }
