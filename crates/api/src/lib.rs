@@ -47,6 +47,7 @@ mod origin;
 mod pattern;
 mod peer;
 mod pins;
+mod protection;
 mod query;
 mod quota;
 mod refusal;
