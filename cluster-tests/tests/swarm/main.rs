@@ -37,6 +37,7 @@ mod nodes_in_full;
 mod notify;
 mod one_off;
 mod one_replica;
+mod one_writer;
 mod panels;
 mod pebble;
 mod pins;

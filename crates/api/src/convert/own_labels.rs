@@ -13,6 +13,7 @@ use model::volume::labels::is_volume_label;
 use model::volume::standby::STANDBY_LABEL;
 use model::volume::storage::{DISPOSABLE_MOUNTS_LABEL, Declared, SHARED_MOUNTS_LABEL};
 use model::{Labels, ServiceSpec};
+use notation::writers::WRITES_WITH_LABEL;
 
 /// What carries a label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,12 +35,13 @@ const ON_SERVICE: &str =
 
 /// Each label, where it has an effect, and that in words.
 #[rustfmt::skip]
-pub(super) const OWN: [(&str, &[Labelled], &str); 11] = [
+pub(super) const OWN: [(&str, &[Labelled], &str); 12] = [
     (STOP_DELAY_LABEL, &[Labelled::Service], ON_SERVICE),
     (SHARE_LABEL, &[Labelled::Service], ON_SERVICE),
     (STANDBY_LABEL, &[Labelled::Service], ON_SERVICE),
     (SHARED_MOUNTS_LABEL, &[Labelled::Service], ON_SERVICE),
     (DISPOSABLE_MOUNTS_LABEL, &[Labelled::Service], ON_SERVICE),
+    (WRITES_WITH_LABEL, &[Labelled::Service], ON_SERVICE),
     (ROUTE_LABEL, &[Labelled::Service],
         "a label of the service: use --route of `service create`, or `deploy.labels` in a stack file"),
     (BACKUP_LABEL, &[Labelled::Service, Labelled::Container],

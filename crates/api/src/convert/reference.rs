@@ -22,6 +22,7 @@ const DESCRIBED: &[(&str, &str, &str)] = &[
     (model::volume::claim::CLAIM_LABEL, "false", "The volume gets no [claim](../concepts/volumes.md#claims), so each host has its own."),
     (model::volume::storage::SHARED_MOUNTS_LABEL, "/uploads,/media", "All hosts have the same files in the [mounts at these paths](starting.md#data), as with NFS."),
     (model::volume::storage::DISPOSABLE_MOUNTS_LABEL, "/cache", "The files in the mounts at these paths may be lost."),
+    (notation::writers::WRITES_WITH_LABEL, "shop_web,reports", "Lets it [write to the protected volumes](protect.md#one-writer) of these services or stacks."),
     (model::image::SHARE_LABEL, "false", "The image is neither [pinned](../concepts/images.md#pins) nor copied between nodes."),
     (model::stack::SHARED_LABEL, "shop", "Lets [deployers](roles.md#deployers) of these stacks use the object."),
     (model::container::MONITOR_SOCKET_LABEL, "/var/run/docker.sock", "Gives the task a [socket for reading the swarm](roles.md#the-monitor-socket) at that path."),

@@ -17,3 +17,4 @@ pub mod time;
 pub mod ulimit;
 pub mod units;
 pub mod words;
+pub mod writers;

@@ -48,6 +48,7 @@ mod tests;
 mod times;
 pub mod volumes;
 pub mod what_if;
+pub mod writers;
 
 pub use io::{
     Input, Limits, Output, ProbeKind, ProposalToken, RequestToken, RouterAnswer, RouterCheck,

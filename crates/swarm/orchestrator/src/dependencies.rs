@@ -6,7 +6,7 @@ use crate::{Decision, global, jobs, schedule, slot};
 use model::dependency::{Condition, Dependency};
 use model::reason::{Reason, released};
 use model::service::{UpdateState, UpdateStatus};
-use model::{Change, Feature, Service, ServiceSpec, TaskState, Timestamp};
+use model::{Change, Feature, Mode, Service, ServiceSpec, TaskState, Timestamp};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,7 +61,12 @@ pub(crate) fn admit<'a>(
     seen.update_status = Some(status);
     match &hold.meanwhile {
         Some((spec, version)) => {
-            seen.spec = Arc::new(service.spec.back_to(spec).with_routes_of(spec));
+            let mut meanwhile = service.spec.back_to(spec).with_routes_of(spec);
+            // The volume's new writer waits for the earlier task to end, and may be the dependency.
+            if view.has_passed_volume(service, spec) {
+                meanwhile.mode = Mode::Replicated { replicas: Some(0) };
+            }
+            seen.spec = Arc::new(meanwhile);
             seen.spec_version = *version;
         }
         // A job still has to stop its earlier runs.

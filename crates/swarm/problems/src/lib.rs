@@ -26,6 +26,7 @@ mod tests;
 mod tunnels;
 mod upkeep;
 mod volumes;
+mod writers;
 
 pub use clocks::skew;
 pub use hosts::absent;
@@ -105,6 +106,7 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     all.extend(labels::of_swarm(view));
     if !view.is_out_of_budget() {
         all.extend(volumes::of_swarm(view, cluster, &facts.standbys, now));
+        all.extend(writers::of_swarm(view));
     }
     all
 }
@@ -176,6 +178,7 @@ pub fn confine(all: &mut Vec<Problem>, stacks: &BTreeSet<String>) {
                 | Kind::StandbyShortage
                 | Kind::FailoverBlocked,
             ) => "standbys",
+            Some(Kind::SecondWriter) => "writers",
             _ => "copies",
         };
         it.text = format!("volume {} has a problem with its {what}", it.volume);

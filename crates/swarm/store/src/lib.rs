@@ -18,6 +18,7 @@ mod disposable;
 mod event;
 mod failures;
 mod find;
+mod former_writers;
 mod guard;
 mod indexes;
 mod local_volumes;

@@ -14,12 +14,14 @@ pub mod protect;
 mod schedule;
 mod secrets_and_configs;
 mod service;
+mod writers;
 
 pub use mounts::{unmounted_volumes, unprotected};
 pub use networks::{WantedNetwork, is_predefined};
 pub use plan::{Action, DeployPlan, Found, Image, Step, plan};
 pub use secrets_and_configs::{Kind, WantedSecretOrConfig};
 pub use service::host_wait;
+pub use writers::{ensure_restored_are_used, newly_named};
 
 use api_types::service::ServiceSpec;
 

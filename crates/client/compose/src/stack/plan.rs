@@ -7,7 +7,7 @@ use api_types::service::{PortConfig, Service, ServiceSpec};
 use api_types::starling::{Change, Difference, StarlingServiceSpec};
 use api_types::swarm::Platform;
 
-use super::{Kind, PLATFORM, Stack, compare, names};
+use super::{Kind, PLATFORM, Stack, compare, names, writers};
 use crate::{Error, Texts, Warning, routes};
 
 /// The current state of a stack in the cluster and the registries.
@@ -118,6 +118,9 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
         }
     }
     plan.orphans.sort();
+    if !prunes {
+        writers::ensure_none_joins(stack, found, &plan.orphans)?;
+    }
     for wanted in &stack.services {
         let name = &wanted.name;
         holders.retain(|_, (holder, _)| *holder != name);
@@ -143,7 +146,7 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
             }
             plan.needs_revision.get_or_insert(why);
         }
-        let mut spec = resolved(wanted.clone(), found);
+        let mut spec = resolved(writers::with_twins(stack, wanted), found);
         if found.is_deployer {
             let old = found.service(name).map(|it| &it.spec);
             plan.warnings.extend(names::confine(old, &mut spec));

@@ -11,6 +11,7 @@ mod protect;
 mod routes;
 mod scenarios;
 mod schedules;
+mod writers;
 
 use compose::{Error, Loaded, Options, Texts};
 

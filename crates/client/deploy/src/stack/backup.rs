@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::outcome::INTERRUPTED;
 use api_types::service::{Service, ServiceSpec};
 use api_types::starling::VolumeClaim;
+use api_types::volume::VolumeList;
 use clap::Args;
 use client::{Error, Result};
 use commands::volume::backup::create;
 use commands::volume::{NewVolumes, TogetherFlags, restore_together};
+use compose::Project;
+use compose::stack::{self, Stack};
 use console::session::Session;
 
 /// Flags of `stack restore`.
@@ -103,7 +106,34 @@ pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result
         super::label(other).map(|label| NewVolumes { names, label })
     };
     let new = args.other.as_ref().map(new).transpose()?;
+    let names = new.iter().flat_map(|it| &it.names);
+    for (claim, name) in chosen.iter().zip(names) {
+        if !claim.volume.starts_with(&prefix) {
+            session.console.line_err(format!(
+                "WARNING: the name of volume {0} does not follow the stack's: deploy the copy from a file that has `name: {name}` in place of {0}",
+                claim.volume
+            ));
+        }
+    }
     restore_together(session, &chosen, &args.flags, new).await
+}
+
+/// Fails if the files would mount a volume in place of the copy that `stack restore --as` has made of it.
+pub(super) async fn ensure_restored_are_used(
+    session: &Session,
+    project: &Project,
+    stack: &Stack,
+    deployed: &[Service],
+) -> Result<()> {
+    let named = stack::newly_named(project, stack, deployed);
+    if named.is_empty() {
+        return Ok(());
+    }
+    let query = [("claims", "1"), ("services", "1")];
+    let list: VolumeList = session.client.get("/volumes", &query).await?;
+    // A daemon that lists no claims has restored nothing.
+    let claims = list.starling.map(|it| it.claims).unwrap_or_default();
+    stack::ensure_restored_are_used(stack, &named, &claims).map_err(crate::project::invalid)
 }
 
 /// Backs up the claimed volumes to which the services write before or after the deploy, and warns of the other ones.

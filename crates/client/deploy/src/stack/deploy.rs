@@ -156,6 +156,7 @@ async fn prepare(
     let mut after = last_revision(session, args).await?;
     // This also keeps a build from being wasted on a worker.
     let mut deployed = survey::deployed(session, args).await?;
+    super::backup::ensure_restored_are_used(session, project, &own, &deployed).await?;
     let options = args.protect.options(project, &own, &deployed)?;
     let to_build = match (args.build, &args.images_from, options.mode) {
         (true, ..) => built.to_vec(),

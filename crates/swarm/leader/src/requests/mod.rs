@@ -24,12 +24,16 @@ mod volume_backups;
 
 use super::io::{Output, ProposalToken, RequestToken};
 use super::{Leader, Step};
+use crate::writers::{self, Proposed};
 use model::actor::{Grant, UserRole};
 use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest, Written};
 use model::feature::Outdated;
 use model::routing::RoutingWrite;
-use model::{Change, Feature, IdSource, Network, Proposal, Refusal, Service, Timestamp, validate};
+use model::{
+    Change, Feature, IdSource, Network, Proposal, Refusal, Service, ServiceSpec, Timestamp,
+    validate,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -56,6 +60,8 @@ pub(super) struct Pending {
     giving_up: BTreeSet<ProposalToken>,
     /// The networks that they create. Further ones avoid their subnets and VNIs, or only one per entry would succeed.
     networks: Vec<(ProposalToken, Network)>,
+    /// The writers that they add to volumes. The state lacks them, and applying an entry does not check them.
+    writers: BTreeMap<ProposalToken, Vec<Proposed>>,
 }
 
 impl Pending {
@@ -66,6 +72,7 @@ impl Pending {
     pub(super) fn abandon(&mut self, out: &mut Vec<Output>) {
         self.giving_up.clear();
         self.networks.clear();
+        self.writers.clear();
         for waiting in std::mem::take(&mut self.waiting).into_values() {
             let text = "node lost leader status: the request may or may not have been applied";
             out.push(Output::Reply {
@@ -149,12 +156,17 @@ pub(crate) struct RequestContext<'a> {
 impl RequestContext<'_> {
     /// Whether a text for the caller may name the service.
     pub(crate) fn may_name(&self, service: &Service) -> bool {
-        self.grant.role != UserRole::Deployer || self.grant.owns(&service.spec.labels)
+        self.may_name_spec(&service.spec)
+    }
+
+    /// The same for a service that may not be stored yet.
+    pub(crate) fn may_name_spec(&self, spec: &ServiceSpec) -> bool {
+        self.grant.role != UserRole::Deployer || self.grant.owns(&spec.labels)
     }
 }
 
 /// What a refusal says instead of a service that it may not name.
-const FOREIGN_SERVICE: &str = "a service outside of your stacks";
+pub(crate) const FOREIGN_SERVICE: &str = "a service outside of your stacks";
 
 impl Leader {
     fn isolated<T>(
@@ -252,12 +264,13 @@ impl Leader {
         );
         let decided = self.isolated(|| {
             let record = audit::record(&context, &asked);
-            let planned = decide(&mut context, asked.write);
+            let in_flight = self.requests.writers.values().flatten();
+            let planned = decide_with_writers(&mut context, asked.write, false, in_flight);
             Ok((planned.map_err(|Rejected(error)| error)?, record))
         });
         match decided {
             Err(error) => reply(step, token, Err(error)),
-            Ok(((mut changes, written), record)) => {
+            Ok(((mut changes, written, writers), record)) => {
                 changes.extend(record);
                 let network = changes.iter().find_map(|change| match change {
                     Change::CreateNetwork(network) => Some(Network::clone(network)),
@@ -272,6 +285,9 @@ impl Leader {
                 self.requests
                     .networks
                     .extend(network.map(|it| (proposed, it)));
+                if !writers.is_empty() {
+                    self.requests.writers.insert(proposed, writers);
+                }
                 let waiting = Waiting {
                     token,
                     request,
@@ -298,6 +314,7 @@ impl Leader {
         };
         self.requests.giving_up.remove(&token);
         self.requests.networks.retain(|it| it.0 != token);
+        self.requests.writers.remove(&token);
         match (outcome, waiting.again) {
             (Err(_), Some(request)) if waiting.decisions < MAX_DECISIONS => {
                 let decisions = waiting.decisions + 1;
@@ -369,9 +386,22 @@ pub(crate) fn decide_own(
     }
 }
 
-/// As [`decide`], for a prediction.
+/// As [`decide`], for a client's request, which may add no [second writer](writers) to a volume.
+fn decide_with_writers<'a>(
+    context: &mut RequestContext<'_>,
+    write: Write,
+    is_dry_run: bool,
+    in_flight: impl Iterator<Item = &'a Proposed>,
+) -> Result<(Vec<Change>, Written, Vec<Proposed>), Rejected> {
+    let check = writers::Check::of(&write, is_dry_run);
+    let (changes, written) = decide(context, write)?;
+    let added = check.map(|it| it.run(context, &changes, in_flight));
+    Ok((changes, written, added.transpose()?.unwrap_or_default()))
+}
+
+/// The same for a prediction.
 pub(crate) fn predict(context: &mut RequestContext<'_>, write: Write) -> Planned {
-    let (mut changes, written) = decide(context, write)?;
+    let (mut changes, written, _) = decide_with_writers(context, write, true, [].iter())?;
     changes.extend(audit::predicted_record(context));
     Ok((changes, written))
 }

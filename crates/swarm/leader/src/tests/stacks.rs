@@ -8,6 +8,7 @@ mod one_off;
 mod records;
 mod returns;
 mod rights;
+mod writers;
 
 use super::*;
 use model::actor::STACK_LABEL;

@@ -449,7 +449,9 @@ impl<'a> Placer<'a> {
         };
         let given = self.try_host(ties, demand, spread, (no, host), refused);
         let given = given.map_err(|why| waits(&why))?;
-        match self.leftover(node, claims) {
+        let mut former = (claims.iter()).filter_map(|it| self.view.former_writer(ties.task, it));
+        let leftover = self.leftover(node, claims).map(AsRef::as_ref);
+        match leftover.or_else(|| former.next()) {
             Some(old) => Err(waits(&format!(
                 "task {} has not stopped on that node yet",
                 old.name()

@@ -139,7 +139,8 @@ fn a_request_behind_a_check_of_a_volume_of_its_task_cancels_that_whoever_owns_it
     let mut h = with_stacks(&[(VERIFY_LABEL, "sleep 99999")]);
     h.ask_backup("pr-1");
     h.tell_backup("pr-1", stored());
-    h.start(writer("both", &["pr-1", "shop"], &[]));
+    let shares = (notation::writers::WRITES_WITH_LABEL, "pr-1,shop");
+    h.start(writer("both", &["pr-1", "shop"], &[shares]));
     assert!(h.backups("pr-1").is_checking());
     h.ask_backup("shop");
     assert_eq!(h.backup_phase("shop"), Some(Phase::Snapshot));

@@ -6,6 +6,7 @@ use model::actor::STACK_LABEL;
 use model::volume::backup::{BACKUP_LABEL, BEFORE_LABEL, Policy, SNAPSHOT_LABEL};
 
 const ADMINS: &str = "every=1h,keep-last=3";
+const BESIDE_DB: (&str, &str) = (notation::writers::WRITES_WITH_LABEL, "db");
 
 fn with(mut spec: ServiceSpec, labels: &[(&str, &str)]) -> ServiceSpec {
     (spec.labels).extend(labels.iter().map(|it| (it.0.into(), it.1.into())));
@@ -20,6 +21,7 @@ fn deployers(replicas: u64, volume: &str, read_only: bool) -> ServiceSpec {
     );
     let labels = [
         (STACK_LABEL, "shop"),
+        BESIDE_DB,
         (BACKUP_LABEL, "every=1m,keep-last=1"),
         (SNAPSHOT_LABEL, "max-pause=1ms"),
         (BEFORE_LABEL, "false"),
@@ -134,7 +136,8 @@ fn a_deployer_labels_an_admins_template_only_if_its_stack_owns_the_volumes() {
     for owner in ["", "shop"] {
         let mut s = Swarm::sharing(Some(owner));
         let admins = mounting(&replicated("shop_x", 0), "shop_data", false);
-        let id = s.h.start(with(admins.clone(), &[(STACK_LABEL, "shop")]));
+        let id =
+            s.h.start(with(admins.clone(), &[(STACK_LABEL, "shop"), BESIDE_DB]));
         let before = s.policies("data");
         let labels = [(STACK_LABEL, "shop"), (STANDBY_LABEL, "copies=2")];
         let (version, spec) = (
@@ -157,7 +160,8 @@ fn a_deployer_labels_an_admins_template_only_if_its_stack_owns_the_volumes() {
 fn a_deployers_labels_stay_confined_after_a_rollback_to_an_admins_template() {
     let mut s = Swarm::sharing(Some("shop"));
     let admins = mounting(&replicated("shop_x", 0), "shop_data", false);
-    let id = s.h.start(with(admins.clone(), &[(STACK_LABEL, "shop")]));
+    let id =
+        s.h.start(with(admins.clone(), &[(STACK_LABEL, "shop"), BESIDE_DB]));
     let before = s.policies("data");
     let labels = [(STACK_LABEL, "shop"), (STANDBY_LABEL, "copies=2")];
     let update = Write::UpdateService {

@@ -1,0 +1,297 @@
+//! A protected volume gets no second writer unasked.
+
+use super::*;
+use crate::tests::deployers::ask;
+use crate::writers::{Conflict, shared};
+use model::container::{MountKind, VolumeOptions};
+use model::volume::backup::BACKUP_LABEL;
+use model::volume::claim::CLAIM_LABEL;
+use model::volume::storage::SHARED_MOUNTS_LABEL;
+use notation::mounts::PROTECTED_LABEL;
+use notation::writers::WRITES_WITH_LABEL;
+
+const SECOND: &str = "would be a second writer of the protected volume shop_data";
+
+fn with(mut spec: ServiceSpec, key: &str, value: &str) -> ServiceSpec {
+    spec.labels.insert(key.into(), value.into());
+    spec
+}
+
+fn scaled(spec: ServiceSpec, replicas: u64) -> ServiceSpec {
+    let replicas = Some(replicas);
+    let mode = Mode::Replicated { replicas };
+    ServiceSpec { mode, ..spec }
+}
+
+/// A service of the protected stack `shop`.
+fn db(name: &str, image: &str) -> ServiceSpec {
+    let spec = mounting(app(name, image), "shop_data");
+    with(spec, PROTECTED_LABEL, "true")
+}
+
+/// A service without a stack.
+fn lone(name: &str, volume: &str) -> ServiceSpec {
+    mounting(replicated(name, 1), volume)
+}
+
+fn copy() -> ServiceSpec {
+    with(lone("copy_db", "shop_data"), STACK_LABEL, "copy")
+}
+
+fn creation(spec: ServiceSpec) -> Write {
+    Write::CreateService(Arc::new(spec))
+}
+
+fn dry_run(h: &Harness, write: Write) -> Result<(), String> {
+    let plan = crate::plan(h.store.clone(), h.now, &Limits::default(), write);
+    plan.map(drop).map_err(|it| it.to_string())
+}
+
+/// Stores a service without a check, as an earlier version has.
+fn store(h: &mut Harness, spec: ServiceSpec) -> ServiceId {
+    let (id, spec) = (ServiceId::from(spec.name.as_str()), Arc::new(spec));
+    h.write(vec![Change::CreateService {
+        id: id.clone(),
+        spec,
+    }]);
+    h.advance(LONG);
+    id
+}
+
+fn listed(h: &Harness) -> Vec<Conflict> {
+    Vec::from_iter(shared(&h.store).iter().map(|it| it.conflict))
+}
+
+/// Takes single steps until a task of the service has a node.
+fn await_node(h: &mut Harness, name: &str) {
+    let (service, end) = (id(h, name), h.now + LONG);
+    while h
+        .store
+        .tasks_of_service(&service)
+        .all(|it| it.node.is_none())
+    {
+        assert!(h.now < end, "{}", h.reason(&service));
+        if !(h.commit() || h.work()) {
+            h.advance(Duration::from_millis(50));
+        }
+    }
+}
+
+fn swarm_with(specs: &[ServiceSpec]) -> Harness {
+    let mut h = crate::tests::routing::newest(&["a"]);
+    h.set_volume_claims(true).unwrap();
+    deploy(&mut h, specs, &[]);
+    h
+}
+
+#[test]
+fn a_service_of_another_stack_or_of_none_is_refused_in_every_form() {
+    let unclaimed = changed(&copy(), |it| {
+        let labels = [(CLAIM_LABEL.into(), "false".into())].into();
+        it.container.mounts[0].kind = MountKind::Volume(Some(VolumeOptions {
+            labels,
+            ..VolumeOptions::default()
+        }));
+    });
+    let global = ServiceSpec {
+        mode: Mode::Global,
+        ..copy()
+    };
+    let templated = with(lone("t", "{{.Service.Labels.of}}_data"), "of", "shop");
+    let (idle, none) = (scaled(copy(), 0), lone("none", "shop_data"));
+    let intruders = [copy(), none, unclaimed, global, templated, idle];
+    let labelled = mounting(app("db", "v1"), "shop_data");
+    let labelled = with(labelled, BACKUP_LABEL, "every=1h");
+    for owner in [db("db", "v1"), scaled(db("db", "v1"), 0), labelled] {
+        let mut h = swarm_with(std::slice::from_ref(&owner));
+        for spec in intruders.clone() {
+            let tried = dry_run(&h, creation(spec.clone()));
+            assert!(tried.unwrap_err().contains(SECOND));
+            refused(&mut h, creation(spec), SECOND);
+        }
+        let plain = h.create(replicated("plain", 1));
+        let error = h.update(&plain, lone("plain", "shop_data")).unwrap_err();
+        assert!(error.to_string().contains("beside shop_db"), "{error}");
+
+        // The protected service arrives second.
+        let mut h = swarm_with(&[]);
+        h.create(copy());
+        let write = deployment(&h, &[owner], &[], None);
+        assert!(dry_run(&h, write.clone()).unwrap_err().contains(SECOND));
+        refused(&mut h, write, SECOND);
+    }
+}
+
+#[test]
+fn readers_unprotected_volumes_and_named_writers_pass() {
+    let nfs = mounting(app("files", "v1"), "nfs");
+    let nfs = with(nfs, SHARED_MOUNTS_LABEL, "/data");
+    let mut h = swarm_with(&[
+        db("db", "v1"),
+        with(nfs, PROTECTED_LABEL, "true"),
+        mounting(app("cache", "v1"), "cache"),
+    ]);
+    let reader = lone("reader", "shop_data");
+    h.create(changed(&reader, |it| {
+        it.container.mounts[0].read_only = true
+    }));
+    h.create(lone("nfs", "nfs"));
+    h.create(lone("cache", "cache"));
+    h.create(with(lone("first", "own"), BACKUP_LABEL, "every=1h"));
+    h.advance(LONG);
+    h.create(lone("second", "own"));
+
+    let wrong = with(copy(), WRITES_WITH_LABEL, "copy,shop_web");
+    refused(&mut h, creation(wrong), SECOND);
+    h.create(with(copy(), WRITES_WITH_LABEL, "other, shop"));
+    let tool = lone("tool", "shop_data");
+    refused(&mut h, creation(tool.clone()), SECOND);
+    let naming = with(db("db", "v1"), WRITES_WITH_LABEL, "tool");
+    deploy(&mut h, &[naming], &[]);
+    h.create(tool);
+    assert_eq!(listed(&h), []);
+}
+
+#[test]
+fn more_replicas_do_not_reach_the_volume_of_another_stack() {
+    let per_slot = |spec| mounting(spec, "part-{{.Task.Slot}}");
+    let parts = with(per_slot(app("parts", "v1")), PROTECTED_LABEL, "true");
+    let mut h = swarm_with(&[scaled(parts.clone(), 2)]);
+    refused(&mut h, creation(lone("two", "part-2")), "volume part-2");
+    h.create(lone("three", "part-3"));
+    let error = h.update(&id(&h, "parts"), scaled(parts, 3)).unwrap_err();
+    assert!(
+        error.to_string().contains("part-3, beside three"),
+        "{error}"
+    );
+}
+
+#[test]
+fn of_two_requests_in_flight_only_the_first_gets_the_volume() {
+    let mut h = swarm_with(&[]);
+    h.send(creation(db("db", "v1")));
+    let second = h.send(creation(copy()));
+    h.settle();
+    let error = h.replies.remove(&second).unwrap().unwrap_err();
+    assert!(error.to_string().contains(SECOND), "{error}");
+    h.execute(Write::RemoveService(id(&h, "db"))).unwrap();
+    h.create(copy());
+}
+
+#[test]
+fn a_renamed_service_needs_a_prune_and_starts_after_the_old_one_has_stopped() {
+    for timeout in [None, Some(LONG)] {
+        let mut h = swarm_with(&[db("db", "postgres:15")]);
+        let renamed = [db("postgres", "postgres:16")];
+        let write = deployment(&h, &renamed, &[], timeout);
+        refused(&mut h, write, "--prune");
+        refused(&mut h, creation(renamed[0].clone()), "--prune");
+        // The client tries it alone, and does not say that it prunes.
+        dry_run(&h, creation(renamed[0].clone())).unwrap();
+
+        let old = id(&h, "db");
+        h.execute(deployment(&h, &renamed, &["db"], timeout))
+            .unwrap();
+        await_node(&mut h, "postgres");
+        assert!(
+            !h.store
+                .tasks_of_service(&old)
+                .any(|it| it.holds_resources())
+        );
+        h.advance(LONG);
+        roll_back(&mut h, 1);
+        assert_eq!(images(&h), "db=postgres:15");
+    }
+}
+
+#[test]
+fn a_service_that_is_split_off_starts_after_the_former_writer_has_stopped() {
+    let needs_db = vec![Dependency {
+        service: "shop_db".into(),
+        condition: Condition::Healthy,
+    }];
+    for depends_on in [Vec::new(), needs_db] {
+        let saved = |name, image| with(db(name, image), BACKUP_LABEL, "every=1h");
+        let mut h = swarm_with(&[saved("app", "all")]);
+        let old = h.running(&id(&h, "app")).pop_first().unwrap();
+        let rest = ServiceSpec {
+            depends_on,
+            ..app("app", "web")
+        };
+        h.execute(deployment(&h, &[saved("db", "postgres"), rest], &[], None))
+            .unwrap();
+        await_node(&mut h, "db");
+        assert!(h.store.task(&old).is_none_or(|it| !it.holds_resources()));
+        h.advance(LONG);
+        assert_eq!(history(&h), "deploy succeeded, deploy succeeded");
+        assert_eq!(h.running(&id(&h, "app")).len(), 1);
+    }
+}
+
+#[test]
+fn the_services_of_one_file_share_a_volume() {
+    let mut h = swarm_with(&[db("a", "web"), db("b", "web")]);
+    let by_command = changed(&db("c", "web"), |it| it.container.args = vec!["c".into()]);
+    let by_env = changed(&db("d", "web"), |it| it.container.env = vec!["D=1".into()]);
+    let migration = mounting(job("e", "web"), "shop_data");
+    let twin = with(db("g", "web"), WRITES_WITH_LABEL, "shop_a,shop_b");
+    for spec in [by_command, by_env, migration, db("f", "proxy"), twin] {
+        deploy(&mut h, &[spec], &[]);
+    }
+    for replicas in [0, 1] {
+        h.update(&id(&h, "a"), scaled(db("a", "web"), replicas))
+            .unwrap();
+    }
+    assert_eq!(listed(&h), []);
+}
+
+#[test]
+fn stored_writers_are_listed_and_updated_but_do_not_return_from_zero() {
+    let pairs = [
+        (copy(), Conflict::OtherStack),
+        (db("postgres", "v1"), Conflict::Renamed),
+    ];
+    for (second, conflict) in pairs {
+        let mut h = swarm_with(&[db("db", "v1")]);
+        let other = store(&mut h, second.clone());
+        assert_eq!(listed(&h), [conflict]);
+        let problems = problems::of_swarm(&h.store, &problems::Facts::default(), h.now);
+        let problem = problems.iter().find(|it| it.kind == "second-writer");
+        assert_eq!(problem.unwrap().service, second.name);
+
+        let stopped = ServiceSpec {
+            stopped: Some(1),
+            ..scaled(second.clone(), 0)
+        };
+        let forced = changed(&second, |it| it.force_update = 1);
+        for spec in [forced, stopped, second.clone(), scaled(second.clone(), 0)] {
+            h.update(&other, spec).unwrap();
+        }
+        assert_eq!(listed(&h), []);
+        let error = h.update(&other, second.clone()).unwrap_err();
+        assert!(error.to_string().contains(SECOND), "{error}");
+        h.update(&id(&h, "db"), scaled(db("db", "v1"), 0)).unwrap();
+        h.update(&other, second).unwrap();
+    }
+}
+
+#[test]
+fn a_service_that_a_failed_deploy_has_pruned_is_not_scaled_up() {
+    let mut h = swarm_with(&[scaled(db("db", "v1"), 0)]);
+    h.agents.get_mut("a").unwrap().missing_image = Some("bad");
+    deploy(&mut h, &[db("new", "other"), app("web", "bad")], &["db"]);
+    let error = h.update(&id(&h, "db"), db("db", "v1")).unwrap_err();
+    assert!(error.to_string().contains(SECOND), "{error}");
+}
+
+#[test]
+fn a_deployer_learns_no_name_and_reaches_no_more_volumes_with_the_label() {
+    let mut h = swarm_with(&[]);
+    h.create(with(copy(), PROTECTED_LABEL, "true"));
+    let error = ask(&mut h, creation(db("db", "v1"))).unwrap_err();
+    let error = error.to_string();
+    assert!(error.contains(SECOND) && !error.contains("copy"), "{error}");
+    let foreign = mounting(app("db", "v1"), "copy_data");
+    let answer = ask(&mut h, creation(with(foreign, WRITES_WITH_LABEL, "copy")));
+    assert!(matches!(answer, Err(ControlError::PermissionDenied(_))));
+}
