@@ -15,9 +15,14 @@ use std::{fs, io};
 pub(super) const NEXT: &str = "tree";
 pub(super) const PATCHES: &str = "patches";
 const JOURNAL: &str = "journal";
+/// A journal of a later format begins with this text and its number. Format 1 is a list of [`Patch`] without a head, and
+/// cannot begin like this: its first range would end before it starts.
+const LATER_FORMAT: &[u8] = b"starling-journal ";
 
 /// The pending update of an old file that the new tree reuses. The `kept` ranges stay, and everything else is copied from the
 /// new file. Both files have a link in [`PATCHES`].
+///
+/// The journal has these fields by position, so any change of them needs a [later format](LATER_FORMAT).
 #[derive(Serialize, Deserialize)]
 pub(super) struct Patch {
     pub(super) inode: u64,
@@ -83,12 +88,19 @@ pub(super) fn write_checked(path: &Path, value: &impl Serialize) -> io::Result<(
 }
 
 /// Reads what [`write_checked`] wrote, or `None` if the file is missing. A damaged file gives an error of the kind
-/// `InvalidData`.
+/// `InvalidData`, and one of a later format `Unsupported`.
 pub(super) fn read_checked<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     let mut bytes = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read?,
     };
+    if bytes.starts_with(LATER_FORMAT) {
+        let text = format!(
+            "a later version of starling wrote {}, and nothing was changed: start that version again",
+            path.display()
+        );
+        return Err(io::Error::new(io::ErrorKind::Unsupported, text));
+    }
     let sum = bytes.split_off(bytes.len().saturating_sub(size_of::<Hash>()));
     let value = (sum == wire::hash(&bytes)).then(|| postcard::from_bytes(&bytes).ok());
     value.flatten().map(Some).ok_or_else(|| {

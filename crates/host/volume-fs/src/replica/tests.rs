@@ -221,6 +221,58 @@ fn a_committed_tree_is_kept_while_its_journal_cannot_be_read() {
     assert!(fs::read(path("content/file")).unwrap() == new);
 }
 
+/// A copy that was interrupted while it applied this journal. Its file is to keep the bytes 0 to 2 and 300 to 302.
+fn interrupted_with(journal: &[u8]) -> (tempfile::TempDir, Replica) {
+    let copy = in_memory();
+    let path = |name| copy.path().join(name);
+    fs::create_dir_all(path("scratch/tree")).unwrap();
+    fs::create_dir(path("scratch/patches")).unwrap();
+    fs::write(path("scratch/patches/200.old"), [b'o'; 400]).unwrap();
+    fs::write(path("scratch/patches/200.new"), [b'n'; 303]).unwrap();
+    fs::hard_link(path("scratch/patches/200.old"), path("scratch/tree/file")).unwrap();
+    fs::write(path("scratch/journal"), journal).unwrap();
+    let replica = Replica::new(path("content"), path("scratch"));
+    (copy, replica)
+}
+
+/// One patch, its inode, two ranges, and their starts and ends. Never change these bytes: 0.6.0 writes and reads them.
+const JOURNAL_OF_FORMAT_1: [u8; 10] = [1, 0xc8, 1, 2, 0, 2, 0xac, 2, 0xae, 2];
+
+#[test]
+fn a_journal_of_format_1_is_read_and_written() {
+    let sum = blake3::hash(&JOURNAL_OF_FORMAT_1);
+    let journal = [&JOURNAL_OF_FORMAT_1[..], &sum.as_bytes()[..16]].concat();
+    let (copy, mut replica) = interrupted_with(&journal);
+    replica.settle(Instant::now()).unwrap();
+    let file = fs::read_to_string(copy.path().join("content/file")).unwrap();
+    assert_eq!(file, format!("oo{}oon", "n".repeat(298)));
+
+    let mut kept = crate::ranges::Ranges::default();
+    kept.insert(0, 2);
+    kept.insert(300, 302);
+    fs::create_dir(&replica.paths.scratch).unwrap();
+    replica
+        .paths
+        .commit(&[patch::Patch { inode: 200, kept }])
+        .unwrap();
+    assert_eq!(
+        fs::read(copy.path().join("scratch/journal")).unwrap(),
+        journal
+    );
+}
+
+#[test]
+fn a_journal_of_a_later_format_is_left_alone_and_not_called_damaged() {
+    let (copy, mut replica) = interrupted_with(b"starling-journal 2\nanything");
+    let error = replica.settle(Instant::now()).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::Unsupported, "{error}");
+    drop(replica);
+    assert_eq!(
+        fs::read(copy.path().join("scratch/tree/file")).unwrap(),
+        [b'o'; 400]
+    );
+}
+
 #[test]
 fn a_patched_file_survives_a_power_cut() {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
