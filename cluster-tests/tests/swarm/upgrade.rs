@@ -1,6 +1,8 @@
 //! A rolling upgrade from each released binary to this one, under load.
 
+mod hold;
 mod protected;
+mod stack;
 
 use std::collections::BTreeSet;
 use std::fs;

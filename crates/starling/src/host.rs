@@ -112,7 +112,7 @@ impl node::Host for Host {
             generic: [config.generic_resources.clone(), offer.resources].concat(),
             device_aliases: offer.aliases,
             allows_privileged: config.allow_privileged_services,
-            features: model::feature::Release::CURRENT.features(),
+            features: config.release.features(),
             disk_nearly_full: self.disk_space.is_nearly_full(),
             // These depend on the node's cluster, if any.
             unlock_fingerprint: String::new(),
@@ -208,6 +208,7 @@ impl api::backend::Host for Host {
                 .into_iter()
                 .chain(crate::dockerd::warning(&config.data_root)),
         );
+        of_host.extend(config.hold_warning());
         of_host.extend(self.disk_space.problem().map(|it| it.to_string()));
         of_host.extend(
             self.local_backups

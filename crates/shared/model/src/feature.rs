@@ -36,6 +36,19 @@ impl Release {
     pub const CURRENT: Release = Release::V0_7;
     /// The oldest release that may share a swarm with this one. Stored data stays readable whatever this is.
     pub const OLDEST_IN_SWARM: Release = Release::V0_1;
+    /// The oldest release at which the daemon's setting `hold-version` can keep a node.
+    pub const OLDEST_HOLD: Release = Release::V0_6;
+
+    /// The major and minor number of its version.
+    pub const fn numbers(self) -> (u32, u32) {
+        (0, self as u32 + 1)
+    }
+
+    /// Its version, such as `0.6.0`.
+    pub fn version(self) -> String {
+        let (major, minor) = self.numbers();
+        format!("{major}.{minor}.0")
+    }
 
     /// The newest log format that it reads.
     pub const fn format(self) -> u32 {

@@ -1,11 +1,16 @@
 //! Nodes: the hosts of a cluster.
 
+use crate::feature::Release;
 use crate::network::TunnelKey;
 use crate::task::{GenericResource, Platform, Resources};
 use crate::trust::CertificateRecord;
 use crate::{Feature, Features, Labels, Meta, NodeId, Timestamp};
 use std::net::IpAddr;
 use std::time::Duration;
+
+/// How an operator ends a hold.
+pub const END_HOLD: &str =
+    "remove hold-version from the settings of each held daemon, and restart it";
 
 /// A node in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,9 +54,32 @@ impl Node {
         self.features().has(feature)
     }
 
-    /// Tells the user that `what` is refused, because it needs all nodes and this one is older.
+    /// The earlier release at which its daemon's `hold-version` keeps it. No field says so, because that release must read
+    /// the log: a held node announces its own version with that release's features.
+    pub fn held_at(&self) -> Option<Release> {
+        let description = self.description.as_ref()?;
+        let is_announced = |it: &Release| description.features.has_all(it.features());
+        let announced = Release::ALL.into_iter().rfind(is_announced)?;
+        let mut numbers = description.engine_version.split('.').map(str::parse::<u32>);
+        let runs = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+        let can_hold = (Release::OLDEST_HOLD..Release::CURRENT).contains(&announced);
+        (can_hold && runs > announced.numbers()).then_some(announced)
+    }
+
+    /// Tells the user that `what` is refused, because it needs all nodes and this one is older, or held.
     pub fn refusal_as_outdated(&self, what: &str) -> String {
         let host = self.hostname();
+        if let Some(version) = self.held_at().map(Release::version) {
+            let lost = match self.status.state {
+                NodeState::Down => {
+                    format!("if it is lost, remove it with 'starling node rm {host}'; otherwise ")
+                }
+                _ => String::new(),
+            };
+            return format!(
+                "node {host} is held at version {version}, which does not know {what}: {lost}{END_HOLD}"
+            );
+        }
         match self.status.state {
             // A host that is lost cannot be upgraded.
             NodeState::Down => format!(

@@ -19,6 +19,7 @@ use anyhow::{Context, bail};
 use clap::{Arg, value_parser};
 use engine::{ContainerDefaults, DnsConfig};
 use given::Given;
+use model::feature::Release;
 use model::task::GenericResource;
 use node::swarm::KeySource;
 use serde::Deserialize;
@@ -85,8 +86,20 @@ pub(crate) struct Config {
     pub(crate) networks: engine::networks::NetworkDefaults,
     /// How long service tasks keep running without the daemon. `None` selects the default.
     pub(crate) absence_limit: Option<Duration>,
+    /// The release whose features and formats the daemon uses: an earlier one during a hold.
+    pub(crate) release: Release,
     /// Warnings about settings that have no effect.
     pub(crate) warnings: Vec<String>,
+}
+
+impl Config {
+    /// What the log and `info` say during a hold.
+    pub(crate) fn hold_warning(&self) -> Option<String> {
+        let version = (self.release < Release::CURRENT).then(|| self.release.version())?;
+        Some(format!(
+            "hold-version is {version}, so what needs a later version is refused or has no effect"
+        ))
+    }
 }
 
 /// The settings as given, before validation.
@@ -125,6 +138,7 @@ struct Raw {
     default_ulimits: BTreeMap<String, Value>,
     default_stop_timeout: Option<i64>,
     absence_limit: Option<String>,
+    hold_version: Option<String>,
     no_new_privileges: bool,
     init: bool,
     userns_remap: String,
@@ -331,6 +345,7 @@ fn understand(given: Given) -> anyhow::Result<Config> {
             },
         },
         absence_limit,
+        release: values::held_release(raw.hold_version.as_deref())?,
         networks,
         warnings,
     })

@@ -107,6 +107,7 @@ pub(super) const SETTINGS: &[Setting] = {
         setting("default-ulimits", "default-ulimit", Ulimits, "NAME=SOFT[:HARD]", "Default ulimit for containers, such as nofile=1024:2048 (may be given several times)"),
         setting("default-stop-timeout", "default-stop-timeout", Number, "SECONDS", "Default time to wait after the stop signal before killing a container").or("10"),
         setting("absence-limit", "absence-limit", Text, "DURATION", "How long service tasks keep running while the daemon is down, before they are stopped and rescheduled").or("60s"),
+        setting("hold-version", "hold-version", Text, "VERSION", "Store and use only what this earlier version knows, so that the host can return to it; set it before the upgrade"),
         setting("no-new-privileges", "no-new-privileges", Switch, "BOOL", "Prevent container processes from gaining new privileges"),
         setting("userns-remap", "userns-remap", Text, "default|USER[:GROUP]", "Run containers in a user namespace, mapped to this user's ID ranges in /etc/subuid and /etc/subgid"),
         setting("init", "init", Switch, "BOOL", "Run an init in containers that forwards signals and reaps processes"),

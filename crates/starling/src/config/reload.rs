@@ -85,6 +85,8 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
         ("peer-addr", now.peer_addr == next.peer_addr),
         ("group", now.group == next.group),
         ("absence-limit", now.absence_limit == next.absence_limit),
+        // A host that returns to the earlier version loses the setting first, which must not end the hold.
+        ("hold-version", now.release == next.release),
         ("cgroup-parent", now.cgroup_parent == next.cgroup_parent),
         (
             "node-generic-resources",
@@ -112,6 +114,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
         unlock_key: now.unlock_key.clone(),
         group: now.group.clone(),
         absence_limit: now.absence_limit,
+        release: now.release,
         cgroup_parent: now.cgroup_parent.clone(),
         generic_resources: now.generic_resources.clone(),
         allow_privileged_services: now.allow_privileged_services,

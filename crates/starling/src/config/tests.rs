@@ -485,3 +485,34 @@ fn flags_have_the_syntax_of_go_programs() {
     assert_eq!(matches.get_one("config-file"), Some(&PathBuf::from("b")));
     assert_eq!(matches.get_one("validate"), Some(&false));
 }
+
+#[test]
+fn a_hold_names_a_release_and_outlasts_a_reload() {
+    check(
+        &[],
+        "{}",
+        Ok(|c| c.release == Release::CURRENT && c.hold_warning().is_none()),
+    );
+    check(
+        &["--hold-version", "0.6.0"],
+        "",
+        Ok(|c| c.release == Release::V0_6 && c.hold_warning().is_some()),
+    );
+    check(
+        &["--hold-version", env!("CARGO_PKG_VERSION")],
+        "",
+        Ok(|c| c.hold_warning().is_none()),
+    );
+    for bad in ["", "0.5.0", "0.6", "v0.6.0", "0.6.1", "9.0.0", "true"] {
+        check(
+            &["--hold-version", bad],
+            "",
+            Err("hold-version must be 0.6.0 or"),
+        );
+    }
+    check(&[], r#"{"hold-version": 0.6}"#, Err("a string in quotes"));
+    let held = configure(&[], br#"{"hold-version": "0.6.0"}"#).unwrap();
+    let reloaded = reload(&held, configure(&[], b"").unwrap());
+    assert_eq!(reloaded.later, ["hold-version"]);
+    assert_eq!(reloaded.config.release, Release::V0_6);
+}

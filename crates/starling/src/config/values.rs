@@ -1,8 +1,9 @@
 //! Parsing and validation of setting values.
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context, anyhow, bail};
 use engine::{LogConfig, UlimitConfig};
 use model::Driver;
+use model::feature::Release;
 use model::task::{GenericResource, GenericValue};
 use model::validate::{log_warning, unbuilt_log};
 use serde_json::Value;
@@ -290,4 +291,19 @@ pub(super) fn generic_resources(texts: &[String]) -> anyhow::Result<Vec<GenericR
         resources.push(resource);
     }
     Ok(resources)
+}
+
+/// The release that `hold-version` names. This one is accepted too, so that the hold can be set before the next upgrade.
+pub(super) fn held_release(version: Option<&str>) -> anyhow::Result<Release> {
+    let Some(version) = version else {
+        return Ok(Release::CURRENT);
+    };
+    let choices = (Release::ALL.into_iter()).filter(|it| *it >= Release::OLDEST_HOLD);
+    choices
+        .clone()
+        .find(|it| it.version() == version)
+        .with_context(|| {
+            let choices = Vec::from_iter(choices.map(Release::version)).join(" or ");
+            format!("hold-version must be {choices}, not '{version}'")
+        })
 }

@@ -108,7 +108,7 @@ impl Manager {
     ) -> BoxFuture<'static, Result<Manager, consensus::StartError>> {
         Box::pin(async move {
             let ManagerConfig {
-                raft: mut raft_config,
+                raft: raft_config,
                 listener,
                 credentials,
                 limits,
@@ -116,7 +116,7 @@ impl Manager {
             let identity = credentials.get().identity.clone();
             let me = raft_config.me.raft_id;
             let max_entry = raft_config.max_entry_bytes;
-            raft_config.reads = wire::log::formats::NEWEST;
+            let reads = raft_config.reads;
             let connector = Connector::new(Arc::clone(&credentials));
             let (machine, applied) = Machine::new();
             let authorizer = Authorizer::new(Arc::clone(&credentials), Arc::clone(&machine));
@@ -148,6 +148,7 @@ impl Manager {
             let kept_logs = Arc::default();
             let here = LocalControl {
                 node: identity.node().clone(),
+                reads,
                 sessions: Arc::clone(&sessions),
                 kept_logs: Arc::clone(&kept_logs),
                 machine: Arc::clone(&machine),

@@ -100,9 +100,13 @@ impl MembershipService {
         if reads >= format {
             return Ok(());
         }
+        let or_end_hold = match reads >= model::feature::Release::OLDEST_HOLD.format() {
+            true => " or remove hold-version from its daemon's settings,",
+            false => "",
+        };
         let text = format!(
             "node {} runs a version of starling that reads the cluster's state up to format {reads}, but the state has format {format}: \
-             install the version of the other managers on it, and join again",
+             install the version of the other managers on it,{or_end_hold} and join again",
             request.node
         );
         Err(Failed::Final(ControlError::FailedPrecondition(text)))

@@ -250,6 +250,7 @@ impl backend::Swarm for SwarmBackend {
         let ports = self.swarm.user_port_problem().into_iter();
         let ports = ports.chain(self.swarm.peer_port_problem());
         let problems = ports.chain(self.swarm.set_aside_problem());
+        let problems = problems.chain(self.swarm.hold_problem());
         let problems = problems.chain(self.host.routing().problems());
         warnings.extend(problems.map(|it| format!("WARNING: {}; {}", it.problem, it.remedy)));
         Local {

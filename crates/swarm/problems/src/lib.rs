@@ -7,6 +7,7 @@
 
 mod addresses;
 mod clocks;
+mod hold;
 mod hosts;
 mod jobs;
 mod kind;
@@ -91,6 +92,7 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     for (id, report) in &facts.hosts {
         all.extend(view.node(id).into_iter().flat_map(|it| report.listed(it)));
     }
+    all.extend(hold::of_swarm(view));
     all.extend(clocks::of_swarm(view, &facts.skews));
     all.extend(reboots::of_swarm(view, &facts.reboots, now));
     all.extend(facts.root_expiry.and_then(|at| upkeep::of_root(at, now)));

@@ -1,5 +1,6 @@
 //! Problems begin and end with the state.
 
+mod hold;
 mod hosts_and_users;
 mod releases;
 

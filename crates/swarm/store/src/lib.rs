@@ -107,6 +107,20 @@ impl Store {
         feature.is_in(self.format)
     }
 
+    /// Tells the user that `what` is refused, if a manager's hold keeps the log in its format.
+    pub fn refusal_by_hold(&self, what: &str) -> Option<String> {
+        let is_at_format = |release: model::feature::Release| release.format() == self.format;
+        let mut managers = self.nodes().filter(|it| it.manager.is_some());
+        let held = managers.find(|it| it.held_at().is_some_and(is_at_format))?;
+        Some(held.refusal_as_outdated(what))
+    }
+
+    /// Tells the user that `what` is refused, because a manager is older, or held.
+    pub fn refusal_by_managers(&self, what: &str) -> String {
+        let of_older = || model::feature::Outdated::SomeManager.refusal(what);
+        self.refusal_by_hold(what).unwrap_or_else(of_older)
+    }
+
     /// The audit log, oldest first.
     pub fn audit_records(&self) -> Vec<Arc<AuditRecord>> {
         self.audit.records()

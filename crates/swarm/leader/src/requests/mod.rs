@@ -28,7 +28,6 @@ use crate::writers::{self, Proposed};
 use model::actor::{Grant, UserRole};
 use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest, Written};
-use model::feature::Outdated;
 use model::routing::RoutingWrite;
 use model::{
     Change, Feature, IdSource, Network, Proposal, Refusal, Service, ServiceSpec, Timestamp,
@@ -138,7 +137,7 @@ pub(crate) fn in_sequence(is: u64, read: u64) -> Result<(), Rejected> {
 fn ensure_managers_have(view: &Store, feature: Feature) -> Result<(), Rejected> {
     match view.has(feature) {
         true => Ok(()),
-        false => precondition(Outdated::SomeManager.refusal(feature.name())),
+        false => precondition(view.refusal_by_managers(feature.name())),
     }
 }
 

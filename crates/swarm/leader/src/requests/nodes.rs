@@ -19,6 +19,12 @@ pub(super) fn update(
     if node.spec.role == Role::Manager && spec.role == Role::Worker {
         may_be_demoted(context.view, node)?;
     }
+    if node.spec.role == Role::Worker
+        && spec.role == Role::Manager
+        && (node.held_at()).is_some_and(|it| it.format() < context.view.format())
+    {
+        return precondition(node.refusal_as_outdated("the format of the managers' log"));
+    }
     let change = Change::UpdateNodeSpec {
         id,
         if_version: version,

@@ -49,6 +49,8 @@ static MERGES: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
 pub(crate) struct LocalControl {
     /// This manager's node.
     pub(crate) node: NodeId,
+    /// The newest log format that it announces.
+    pub(crate) reads: u32,
     pub(crate) sessions: Arc<crate::dispatcher::Sessions>,
     pub(crate) machine: Arc<Machine>,
     pub(crate) raft: Raft,
@@ -251,7 +253,8 @@ impl LocalControl {
     /// Runs the loops on a copy of the state.
     async fn plan(&self, actor: &Actor, write: Write) -> Result<Found, ControlError> {
         let common_format = *self.raft.common_format().borrow();
-        older::is_known(&write, self.machine.view().format().max(common_format))?;
+        let format = self.machine.view().format().max(common_format);
+        older::is_known(self, &write, format)?;
         let (here, limits, grant) = (self.clone(), self.driver.limits(), actor.grant.clone());
         let predict = move |state| {
             let review = |before: &store::Store,

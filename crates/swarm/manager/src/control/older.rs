@@ -16,12 +16,19 @@ pub(super) async fn admit(
     leader: &Channel,
     write: &Write,
 ) -> Result<(), Failed> {
-    is_known(write, reads(here, leader).await?).map_err(Failed::Final)
+    is_known(here, write, reads(here, leader).await?).map_err(Failed::Final)
 }
 
 /// Refuses a write that `format` cannot represent.
-pub(super) fn is_known(write: &Write, format: u32) -> Result<(), ControlError> {
-    formats::news_of_write(write, format).map_or(Ok(()), |news| Err(unknown(&news.what)))
+pub(super) fn is_known(
+    here: &LocalControl,
+    write: &Write,
+    format: u32,
+) -> Result<(), ControlError> {
+    formats::news_of_write(write, format).map_or(Ok(()), |news| {
+        let text = here.machine.view().refusal_by_managers(&news.what);
+        Err(ControlError::FailedPrecondition(text))
+    })
 }
 
 pub(super) fn unknown(what: &str) -> ControlError {

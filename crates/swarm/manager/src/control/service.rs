@@ -94,7 +94,8 @@ impl Control for ControlService {
         request: Request<pb::FormatRequest>,
     ) -> Result<Response<pb::FormatReply>, Status> {
         self.authorizer.manager(&request)?;
-        let reads = wire::log::formats::NEWEST;
+        // A hold may have come after the log has moved on.
+        let reads = self.here.reads.max(self.here.machine.view().format());
         Ok(Response::new(pb::FormatReply { reads }))
     }
 

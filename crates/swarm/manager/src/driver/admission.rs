@@ -35,6 +35,9 @@ impl Admission<'_> {
         if !news.is_vital && proposal.request.is_none() {
             return Ok(());
         }
+        if let Some(text) = self.view.refusal_by_hold(&news.what) {
+            return Err(Refusal::NotNow(text));
+        }
         let names = (self.behind)().into_iter().map(|id| self.name(&id));
         let names = names.collect::<Vec<_>>().join(", ");
         Err(Refusal::NotNow(

@@ -43,6 +43,8 @@ pub(super) struct LocalNode {
     pub(super) refusal: watch::Sender<String>,
     pub(super) connector: Connector,
     pub(super) manager: Option<Manager>,
+    /// The newest log format that it announces.
+    reads: u32,
     state: Mutex<State>,
     taken: Instant,
     stop: CancellationToken,
@@ -92,6 +94,7 @@ impl LocalNode {
             refusal: watch::Sender::default(),
             credentials,
             manager,
+            reads: config.release.format(),
             state: Mutex::new(state),
             taken: Instant::now(),
             stop: CancellationToken::new(),
@@ -242,7 +245,7 @@ impl LocalNode {
                 raft_id: raft.id,
                 addr: state.advertise_addr.clone(),
                 forwarded: false,
-                reads: wire::log::formats::NEWEST,
+                reads: self.reads,
             };
             (request, state.managers.clone())
         };
@@ -322,6 +325,7 @@ pub(super) fn raft_config(
         election_min: config.raft.election_min,
         election_max: config.raft.election_max,
         compaction: raft.compaction(),
+        reads: config.release.format(),
         ..defaults
     }
 }

@@ -7,6 +7,7 @@ mod ca_client;
 mod change_address;
 mod error;
 mod force_new_cluster;
+mod hold;
 mod info;
 mod init;
 mod join;
@@ -68,6 +69,8 @@ pub struct SwarmConfig {
     pub standby_dir: Option<PathBuf>,
     /// Where a locked manager gets its unlock key by itself.
     pub unlock_key: Option<KeySource>,
+    /// The release whose log format it announces: an earlier one during a hold.
+    pub release: model::feature::Release,
     keys: keys::Keys,
     /// The Raft timeouts.
     pub raft: RaftTiming,
@@ -107,6 +110,7 @@ impl SwarmConfig {
             dir: dir.into(),
             standby_dir: None,
             unlock_key: None,
+            release: model::feature::Release::CURRENT,
             keys: keys::Keys::default(),
             raft: RaftTiming::default(),
             limits: leader::Limits::default(),

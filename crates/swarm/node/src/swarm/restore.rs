@@ -135,6 +135,7 @@ impl Swarm {
         let archive = std::mem::take(&mut request.archive);
         let (mut saved, cluster) =
             isolation::plain::blocking::<_, SwarmError>(move || read(&archive)).await?;
+        self.hold_allows(saved.format)?;
         let listener = manager::listen(&request.listen.to_string()).await;
         let listener = listener.map_err(SwarmError::refused)?;
         let listen = listener.local_addr().map_err(SwarmError::refused)?;
@@ -174,6 +175,7 @@ impl Swarm {
             ca: founder.ca,
             now: Timestamp(unix_nanos()),
             node_wait: request.node_wait,
+            format: self.inner.config.release.format(),
             hosts_lost,
         };
         let mut restored = Restored {

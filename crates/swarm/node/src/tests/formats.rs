@@ -43,3 +43,58 @@ async fn the_log_format_is_raised_and_older_managers_cannot_join() {
         node.swarm.shutdown().await;
     }
 }
+
+async fn reaches(node: &TestNode, wanted: u32) {
+    let has_it = async || (format(node) == wanted).then_some(());
+    eventually_some("the format", has_it).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_held_manager_keeps_the_format_until_its_hold_ends() {
+    let held = TestNode::held().await;
+    held.swarm.init(loopback()).await.unwrap();
+    reaches(&held, 7).await;
+    let second = TestNode::joined(&held, Role::Manager).await;
+    let third = TestNode::joined(&held, Role::Manager).await;
+    // The others elect a leader, which must not take the absence for the end of the hold.
+    held.swarm.shutdown().await;
+    let has_leader = async || (second.leads() || third.leads()).then_some(());
+    eventually_some("another leader", has_leader).await;
+    let leader = if second.leads() { &second } else { &third };
+    leader.create_service("web").await;
+    assert_eq!(format(leader), 7);
+
+    let first = held.restarted().await;
+    for node in [&first, &second, &third] {
+        reaches(node, formats::NEWEST).await;
+    }
+    let late = TestNode::held().await;
+    let refusal = late.swarm.join(leader.join_request(Role::Manager)).await;
+    let refusal = refusal.unwrap_err().to_string();
+    assert!(refusal.contains("remove hold-version"), "{refusal}");
+    for node in [&late, &first, &second, &third] {
+        node.swarm.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_held_host_restores_only_a_state_that_its_release_reads_and_keeps_its_format() {
+    let lost = TestNode::held().await;
+    lost.swarm.init(loopback()).await.unwrap();
+    reaches(&lost, 7).await;
+    let older = lost.swarm.backup(false).await.unwrap();
+    let lost = lost.restarted().await;
+    reaches(&lost, formats::NEWEST).await;
+    let newer = lost.swarm.backup(false).await.unwrap();
+    lost.swarm.shutdown().await;
+
+    let refusal = restore::recover_on(TestNode::held().await, &newer).await;
+    let refusal = refusal.err().unwrap().to_string();
+    assert!(refusal.contains("held at version 0.6.0"), "{refusal}");
+    let restored = restore::recover_on(TestNode::held().await, &older)
+        .await
+        .unwrap();
+    restored.create_service("web").await;
+    assert_eq!(format(&restored), 7);
+    restored.swarm.shutdown().await;
+}

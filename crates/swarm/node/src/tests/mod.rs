@@ -43,6 +43,15 @@ impl TestNode {
         TestNode { swarm, dir }
     }
 
+    /// A node that is held at 0.6.0 until it is restarted.
+    async fn held() -> TestNode {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = config(&dir);
+        config.release = model::feature::Release::V0_6;
+        let swarm = Swarm::open(config).await;
+        TestNode { swarm, dir }
+    }
+
     /// The first manager of a cluster.
     async fn first_manager() -> TestNode {
         let node = TestNode::new().await;

@@ -8,7 +8,10 @@ use tonic::Code;
 use wire::pb::dispatcher::dispatcher_client::DispatcherClient;
 
 async fn recover(archive: &[u8]) -> Result<TestNode, SwarmError> {
-    let node = TestNode::new().await;
+    recover_on(TestNode::new().await, archive).await
+}
+
+pub(super) async fn recover_on(node: TestNode, archive: &[u8]) -> Result<TestNode, SwarmError> {
     let request = Restore {
         archive: archive.into(),
         clone: false,

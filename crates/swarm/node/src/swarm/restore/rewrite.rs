@@ -30,6 +30,8 @@ pub(super) struct NewSwarm {
     pub(super) key: String,
     pub(super) now: Timestamp,
     pub(super) node_wait: Duration,
+    /// The format of its log.
+    pub(super) format: u32,
     /// See [`super::lost`].
     pub(super) hosts_lost: bool,
 }
@@ -166,7 +168,7 @@ pub(super) fn rewrite(
         failures: Vec::new(),
         removed,
         time,
-        format: wire::log::formats::NEWEST,
+        format: new_swarm.format,
     };
     // A restore is not a deploy: the result of a mistaken one must not become the newest backup at once.
     let specs = specs_digest(&restored);
@@ -466,6 +468,7 @@ pub(super) mod tests {
         let mut store = Store::new();
         assert_eq!(store.apply(1, &[proposal]).outcomes, [Ok(())]);
         let new_swarm = NewSwarm {
+            format: wire::log::formats::NEWEST,
             clone,
             cluster: cluster.id.clone(),
             ca,
@@ -529,6 +532,7 @@ pub(super) mod tests {
             let recovery = cluster.backups.recovery.as_mut().unwrap();
             recovery.frozen.insert("web".into(), "it is newer".into());
             let new_swarm = NewSwarm {
+                format: wire::log::formats::NEWEST,
                 clone,
                 cluster: cluster.id.clone(),
                 ca: cluster.ca.clone(),
@@ -593,6 +597,7 @@ pub(super) mod tests {
                     ..Default::default()
                 });
             let new_swarm = NewSwarm {
+                format: wire::log::formats::NEWEST,
                 clone,
                 cluster: cluster.id.clone(),
                 ca: cluster.ca.clone(),
@@ -634,6 +639,7 @@ pub(super) mod tests {
             cluster.backups.schedule.as_mut().unwrap().state_key.0 = vec![1];
             let cluster = cluster.clone();
             let new_swarm = NewSwarm {
+                format: wire::log::formats::NEWEST,
                 clone,
                 cluster: cluster.id.clone(),
                 ca: cluster.ca.clone(),

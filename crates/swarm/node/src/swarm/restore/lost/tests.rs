@@ -183,6 +183,7 @@ fn without_hosts(clone: bool, newest: &Newest) -> Snapshot {
     let cluster = saved.cluster.clone().unwrap();
     let now = Timestamp(2_000_000_000);
     let new_swarm = NewSwarm {
+        format: wire::log::formats::NEWEST,
         clone,
         cluster: cluster.id.clone(),
         ca: cluster.ca.clone(),

@@ -1,0 +1,109 @@
+//! The setting `hold-version`, and the return to the released binary.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::registries::{says, sh};
+use cluster_tests::hosts::service::{Service, ids, serves};
+use cluster_tests::hosts::{Cluster, Daemon, Host, Story, eventually};
+use test_support::DEADLINE;
+
+use super::stack::{Shop, managers_of};
+
+const VERSION: &str = "0.6.0";
+
+fn with_args(args: &[&str]) -> Result<Daemon> {
+    let binary = Daemon::starling()?.binary()?.to_owned();
+    let args = Vec::from_iter(args.iter().map(ToString::to_string));
+    Ok(Daemon::Starling { binary, args })
+}
+
+fn shows(host: &Host, command: &str, text: &str) -> Result<()> {
+    let script = format!("starling {command} 2>&1 || true");
+    eventually(text, DEADLINE, || says(host, &script, text))
+}
+
+#[test]
+fn held_hosts_deploy_a_protected_stack_and_return_to_0_6_0_with_it() -> Result<()> {
+    let Some((cluster, released)) = managers_of(VERSION)? else {
+        return Ok(());
+    };
+    let (story, manager) = (Story::begin("a hold and a downgrade"), cluster.host("m1"));
+    let shop = Shop::prepare(&cluster)?;
+    manager.cli_words("swarm update --snapshot-interval 20", &[])?;
+    story.step("all hosts are upgraded with a hold", || {
+        let file = cluster.dir().join("daemon.json");
+        fs::write(&file, format!(r#"{{"hold-version": "{VERSION}"}}"#))?;
+        for host in cluster.hosts() {
+            host.replace_daemon(with_args(&["--config-file", &file.to_string_lossy()])?)?;
+            cluster.wait_all_ready()?;
+        }
+        shows(
+            manager,
+            "swarm doctor",
+            "held at version 0.6.0 by m1, m2, m3",
+        )
+    })?;
+    story.step(
+        "this version deploys, and writes snapshots of the state",
+        || {
+            shop.deploy("first")?;
+            shop.deploy("second")?;
+            let snapshots = || sh(manager, "ls data/swarm/raft | grep snapshot || true");
+            let before = snapshots()?;
+            eventually("a new snapshot", DEADLINE, || {
+                manager.cli_words("node update --label-add touched=yes m1", &[])?;
+                ensure!(snapshots()? != before, "{before}");
+                Ok(())
+            })
+        },
+    )?;
+    story.step("all hosts return", || {
+        shop.outlives_the_change_to(&released)?;
+        shop.serves("second")
+    })?;
+    story.step("0.6.0 deploys it", || shop.deploy("third"))?;
+    story.step("its standby takes over", || shop.survives_its_host())?;
+    cluster.take_down()
+}
+
+#[test]
+fn a_new_swarm_is_held_and_a_late_hold_is_a_problem_that_replaces_no_task() -> Result<()> {
+    let Some(binary) = test_support::released(VERSION) else {
+        return Ok(());
+    };
+    let args = Vec::new();
+    let released = Daemon::Starling { binary, args };
+    let held = with_args(&["--hold-version", VERSION])?;
+    let hosts = Cluster::builder().workers(1).daemon(held.clone());
+    let cluster = hosts.without_swarm().start()?;
+    let [manager, worker] = ["m1", "w1"].map(|name| cluster.host(name));
+    shows(manager, "info", "hold-version is 0.6.0")?;
+    cluster.form_swarm()?;
+    Service::named("web").replicas(2).create(&manager.api())?;
+    let before = ids(&serves(&manager.api(), "web", 2, DEADLINE)?);
+    let change = |host: &Host, daemon: &Daemon| {
+        host.replace_daemon(daemon.clone())?;
+        cluster.wait_all_ready()?;
+        ensure!(ids(&serves(&manager.api(), "web", 2, DEADLINE)?) == before);
+        Ok(())
+    };
+    change(manager, &released)?;
+
+    // A worker's hold does not keep the log, as a worker of that release does not.
+    change(manager, &with_args(&[])?)?;
+    shows(manager, "swarm doctor", "no manager can return to 0.6.0")?;
+    let refusal = manager.cli_refuses("node promote w1", &[])?;
+    ensure!(refusal.contains("w1 is held at version 0.6.0"), "{refusal}");
+    change(worker, &released)?;
+    says(
+        manager,
+        "starling swarm doctor 2>&1 | grep -c hold-version || true",
+        "0",
+    )?;
+
+    change(manager, &held)?;
+    shows(manager, "info", "this manager cannot return to 0.6.0")?;
+    shows(manager, "swarm doctor", "hold-version is set on m1")?;
+    cluster.take_down()
+}
