@@ -35,6 +35,7 @@ mod networks;
 mod new_addresses;
 mod nodes_in_full;
 mod notify;
+mod one_host;
 mod one_off;
 mod one_replica;
 mod one_writer;

@@ -67,6 +67,7 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
         has_claims: cluster.spec.volume_claims,
         has_backups: cluster.volume_backups.destination.is_some(),
         outdated: outdated.map(|it| it.hostname().into()).unwrap_or_default(),
+        keeps_together: nodes.iter().all(|node| node.has(Feature::OneHost)),
         hosts: active.len() as u64,
         round_trip: i64::try_from(median.as_nanos()).unwrap_or(i64::MAX),
         volumes: volumes.into_iter().cloned().collect(),

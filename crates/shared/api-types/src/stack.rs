@@ -35,6 +35,8 @@ go_json! {
         has_backups: bool = "HasBackups",
         /// The host name of a node that is too old for the files of a project, if there is one.
         outdated: String = "Outdated" omitempty,
+        /// Whether a stack can be kept on one host, which needs 0.7.0 on all nodes.
+        keeps_together: bool = "KeepsTogether" omitempty,
         /// The number of nodes that are not drained or paused.
         hosts: u64 = "Hosts",
         /// The median of the round trips from this manager to the other ones, in nanoseconds; 0 if none has answered.

@@ -10,8 +10,10 @@ pub use history::*;
 pub use rollback::RollbackStep;
 pub use switches::switches;
 
-use crate::Labels;
 use crate::actor::STACK_LABEL;
+use crate::task::Placement;
+use crate::{Labels, Mode, ServiceSpec};
+use notation::mounts::{HOST_LABEL, SHARED_HOST};
 
 /// An admin's label for a network, secret, config or volume. It lists the stacks whose deployers may use the object,
 /// separated by commas, or is `*` for all.
@@ -31,6 +33,18 @@ pub fn is_reserved_label(key: &str) -> bool {
 /// The stack of an object with these labels.
 pub fn of(labels: &Labels) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)
+}
+
+/// The stack whose one host the service is to share. Replicas or a placement, also from a later `service update`, end that.
+pub fn sharing_host(spec: &ServiceSpec) -> Option<&str> {
+    let has_placement = |it: &Placement| {
+        !it.constraints.is_empty() || !it.preferences.is_empty() || it.max_replicas > 0
+    };
+    let shares = spec.labels.get(HOST_LABEL)? == SHARED_HOST
+        && matches!(spec.mode, Mode::Replicated { .. })
+        && spec.concurrent_tasks() <= 1
+        && !spec.task.placement.as_ref().is_some_and(has_placement);
+    of(&spec.labels).filter(|_| shares)
 }
 
 /// Whether `granted` has the name `stack`, or a pattern for it. A final `*` stands for small letters, digits and hyphens.

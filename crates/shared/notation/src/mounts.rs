@@ -6,6 +6,10 @@ pub const SHARED_MOUNTS_LABEL: &str = "starling.mounts.shared";
 pub const DISPOSABLE_MOUNTS_LABEL: &str = "starling.mounts.disposable";
 /// The label of each service of a protected stack, by which later deploys keep the option.
 pub const PROTECTED_LABEL: &str = "starling.stack.protect";
+/// The label that says where a service of a protected stack runs.
+pub const HOST_LABEL: &str = "starling.stack.host";
+/// Its value for the services that run on their stack's one host.
+pub const SHARED_HOST: &str = "shared";
 /// The label of a volume mount that replaces a directory of a project. As for a bind, a missing subpath is created. If
 /// the volume was created with the label, and not imported, a directory that is root's goes to the container's user.
 pub const DIRECTORY_LABEL: &str = "starling.stack.directory";

@@ -108,6 +108,7 @@ pub(crate) fn decide(
         postponed.extend(placed.postponed);
         proposals.push(placed.changes);
     }
+    proposals.push(scheduler::gather(view, dirty));
     proposals.retain(|changes| !changes.is_empty());
     Decided {
         proposals,

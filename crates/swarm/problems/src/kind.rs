@@ -188,6 +188,8 @@ kinds! {
         "the mount is a named volume, read-only, shared or disposable";
     ReaderLeftBehind "reader-left-behind" "volumes" "A service mounts a volume with standbys, but another volume or a constraint keeps it from following a failover"
         "the service can follow a failover";
+    StackApart "stack-apart" "volumes" "A stack that is to run on one host has volumes or a service on another"
+        "one host has them all, or the stack is deployed with `--spread`";
     StandbyFailing "standby-failing" "volumes" "A standby's copy is too old, or cannot be made"
         "the standby has a fresh copy, or is replaced";
     StandbyShortage "standby-shortage" "volumes" "A volume has fewer standbys than its label asks for"

@@ -5,7 +5,8 @@
 //! version, then nodes with fewer tasks of the service, then nodes with fewer tasks in total, then by ID.
 //! A node that has said that the task cannot start there ranks like one with such failures.
 //! Unlike in Docker, a task that is being replaced does not count, or an update could end with all tasks on one node.
-//! Running tasks are never moved; [`rebalance`] only reports which ones should be.
+//! Running tasks are never moved; [`rebalance`] and [`gather`] only report which ones should be.
+//! A stack that runs on [one host](OneHost) ranks that above all else.
 //! A task with a claimed volume runs on that volume's node or waits. Its first placement creates the claim.
 //!
 //! [`reconcile`] scans all nodes for each decision. A [`Scheduler`] keeps them indexed between decisions and gives the
@@ -21,6 +22,7 @@ mod journal;
 mod labels;
 mod marks;
 mod moves;
+mod one_host;
 mod order;
 mod place;
 mod ports;
@@ -36,6 +38,7 @@ pub use moves::{
     Mounter, all_mounters, choose_receiver, incoming_volumes, misfit, misfit_of, mounters,
     tied_volumes,
 };
+pub use one_host::{OneHost, gather, too_large};
 pub use place::next_chance;
 pub use protection::{Protection, VolumeGroups};
 pub use rebalance::rebalance;

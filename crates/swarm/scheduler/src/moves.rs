@@ -117,8 +117,8 @@ fn is_stopped_by_move(view: &Store, task: &Task) -> bool {
     stops.any(|at| task.may_run() || task.status.applied_at >= at)
 }
 
-/// The volumes of `claims`, which are on one node, and the claimed volumes there that share a task with one of them,
-/// directly or through others.
+/// The volumes of `claims`, which are on one node, and the claimed volumes there that share a task or a stack's
+/// [one host](crate::OneHost) with one of them, directly or through others.
 pub fn tied_volumes(view: &Store, claims: &[&Claim]) -> BTreeSet<String> {
     let is_there = |name: &&String| view.claim(name).is_some_and(|it| it.node == claims[0].node);
     let mut tied = BTreeSet::from_iter(claims.iter().map(|it| it.volume.clone()));
@@ -129,7 +129,14 @@ pub fn tied_volumes(view: &Store, claims: &[&Claim]) -> BTreeSet<String> {
     let ties = all
         .iter()
         .map(|it| Vec::from_iter(it.volumes.iter().filter(is_there)));
-    let groups = VolumeGroups::of(ties);
+    let mut of_stacks = BTreeMap::<_, Vec<_>>::new();
+    for mounter in &all {
+        if let Some(stack) = view.sharing_host(mounter.service) {
+            let volumes = mounter.failing_over_together().into_iter();
+            (of_stacks.entry(stack).or_default()).extend(volumes.filter(is_there));
+        }
+    }
+    let groups = VolumeGroups::of(ties.chain(of_stacks.into_values()));
     let numbers = BTreeSet::from_iter(tied.iter().filter_map(|it| groups.number(it)));
     for number in numbers {
         tied.extend(groups.volumes(number).iter().map(|it| (*it).clone()));

@@ -1,5 +1,6 @@
 //! Places the groups of tasks one at a time.
 
+mod stacks;
 mod tied;
 mod unclaimed;
 
@@ -11,7 +12,7 @@ use crate::ranking::Ranking;
 use crate::search::{ExtraHosts, Search};
 use crate::standing::{GroupHistory, RankingCache};
 use crate::tree::Shape;
-use crate::{ASSIGNED_MESSAGE, FAILURE_WINDOW, MAX_FAILURES, SyncVolumes};
+use crate::{ASSIGNED_MESSAGE, FAILURE_WINDOW, MAX_FAILURES, OneHost, SyncVolumes};
 use model::task::GenericResource;
 use model::{
     Change, Claim, Node, NodeId, Service, ServiceId, Task, TaskState, TaskStatus, Timestamp,
@@ -59,6 +60,8 @@ pub(crate) struct Placer<'a> {
     sync_volumes: Option<SyncVolumes>,
     /// The first two hosts of each shared volume of the last group's service. Finding them visits all of its tasks.
     shared: RefCell<BTreeMap<String, [Option<&'a Node>; 2]>>,
+    /// The stacks on one host that have had a task to place, by name.
+    stacks: BTreeMap<&'a str, OneHost<'a>>,
     pub(crate) changes: Vec<Change>,
     /// The services with tied tasks that did not fit into this decision.
     pub(crate) postponed: Vec<ServiceId>,
@@ -84,6 +87,7 @@ impl<'a> Placer<'a> {
             leftovers: RefCell::default(),
             sync_volumes: None,
             shared: RefCell::default(),
+            stacks: BTreeMap::new(),
             changes: Vec::new(),
             postponed: Vec::new(),
         }
@@ -106,7 +110,8 @@ impl<'a> Placer<'a> {
                 volumes = self.tying_volumes(task);
             }
             before = Some(task);
-            match self.ties(task, &volumes) {
+            let stack = self.stack_of(task, &volumes);
+            match self.ties(task, &volumes, stack) {
                 Some(ties) => tied.push(ties),
                 None if task.node.is_some() => self.place_bound(task, &demand),
                 None => free.push(task),

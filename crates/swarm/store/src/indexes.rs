@@ -21,6 +21,8 @@ pub(crate) struct Indexes {
     pub(crate) global: BTreeSet<ServiceId>,
     /// Services that wait for their dependencies.
     pub(crate) held: BTreeSet<ServiceId>,
+    /// The services that [share a host](model::stack::sharing_host), by their stack.
+    pub(crate) sharing_host: BTreeMap<String, BTreeSet<ServiceId>>,
     /// Secrets and configs by lower-case name.
     pub(crate) secret_or_config_names: BTreeMap<(SecretOrConfigKind, String), SecretOrConfigId>,
     /// Networks by name.
@@ -181,6 +183,13 @@ impl Indexes {
             }
             self.global.remove(&old.id);
             self.held.remove(&old.id);
+            if let Some(stack) = model::stack::sharing_host(&old.spec)
+                && let Some(members) = self.sharing_host.get_mut(stack)
+                && members.remove(&old.id)
+                && members.is_empty()
+            {
+                self.sharing_host.remove(stack);
+            }
             let specs = old.specs_in_use();
             for id in specs.flat_map(|spec| secrets_and_configs_of(spec)) {
                 if let Some(users) = self.secret_or_config_users.get_mut(&id) {
@@ -201,6 +210,10 @@ impl Indexes {
             }
             if new.hold.is_some() {
                 self.held.insert(new.id.clone());
+            }
+            if let Some(stack) = model::stack::sharing_host(&new.spec) {
+                let members = self.sharing_host.entry(stack.into()).or_default();
+                members.insert(new.id.clone());
             }
             if new.spec.mode.is_global() {
                 self.global.insert(new.id.clone());

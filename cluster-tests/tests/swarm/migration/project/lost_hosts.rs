@@ -90,12 +90,10 @@ fn no_commit_and_no_upload_is_lost_with_any_host() -> Result<()> {
         let client = hosts[(index + 1) % hosts.len()];
         story.step(&format!("{} loses its power", host.name()), || {
             eventually("all is protected", 2 * DEADLINE, || sh(client, "starling swarm what-if --strict"))?;
-            // The worst case: it has all the data.
-            for volume in ["shop_dir.data", "shop_uploads"] {
-                let name = host.name();
-                let gather = format!("starling volume copies {volume} | grep '^{name} ' || starling volume move {volume} {name}");
-                eventually("the move", DEADLINE, || sh(client, &gather))?;
-            }
+            // One volume takes the whole stack along.
+            let name = host.name();
+            let gather = format!("starling volume copies shop_uploads | grep '^{name} ' || starling volume move shop_uploads {name}");
+            eventually("the move", DEADLINE, || sh(client, &gather))?;
             eventually("all is protected", 2 * DEADLINE, || sh(client, "starling swarm what-if --strict"))?;
             cut(&it, host, client, &mut next)?;
             host.start()

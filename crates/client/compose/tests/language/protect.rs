@@ -1,5 +1,6 @@
 //! `--protect` and `--https`.
 
+mod hosts;
 mod later_data;
 mod later_settings;
 mod swarm;

@@ -210,7 +210,8 @@ async fn prepare(
     taken::ensure_pinned(&survey, &outcomes)?;
     // Without an earlier write, the deploy itself is refused soon enough.
     let writes_first = !survey.networks.is_empty() || !survey.secrets_and_configs.writes.is_empty();
-    if let Some(after) = after.filter(|_| args.atomic && writes_first && !args.dry_run) {
+    let is_judged_whole = args.atomic || options.mode.is_some();
+    if let Some(after) = after.filter(|_| is_judged_whole && writes_first && !args.dry_run) {
         write::try_whole(session, args, &survey, &plan, &outcomes, after).await?;
     }
     crate::project::warn(session, &plan.warnings);

@@ -31,6 +31,10 @@ pub(super) struct Flags {
     /// The stack remembers it. MODE is 'true', 'sync' (lose no write), 'rounds' (copy each minute) or 'false'
     #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = Mode::parse)]
     protect: Option<Mode>,
+    /// With --protect: let the services run on several hosts, for a stack that is too large for one. The stack remembers
+    /// it; '--spread=false' gathers them
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    spread: Option<bool>,
     /// Serve a service under this name with HTTPS. The stack remembers it; 'SERVICE=' removes its names
     #[arg(long, value_name = "SERVICE=NAME[:PORT]", value_parser = Https::parse)]
     https: Vec<Https>,
@@ -68,6 +72,7 @@ impl Flags {
     ) -> Result<Options> {
         let given = Options {
             mode: self.protect,
+            spread: self.spread,
             https: self.https.clone(),
             upload: self.upload.iter().cloned().collect(),
             empty: self.empty.iter().cloned().collect(),

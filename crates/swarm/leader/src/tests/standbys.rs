@@ -3,6 +3,7 @@
 mod disposal;
 mod in_step;
 mod labels;
+mod one_host;
 mod outages;
 mod patience;
 mod reboots;
@@ -64,17 +65,21 @@ fn copy(id: &StandbyId) -> CopyReport {
 
 impl Swarm {
     fn with(label: &str) -> Swarm {
-        let (mut h, id) = harness_with_db();
-        h.write(vec![Change::RaiseFormat {
-            format: Feature::Standbys.format(),
-        }]);
+        let (h, id) = harness_with_db();
+        let mut swarm = Swarm::around(h, id, Feature::Standbys.format());
+        swarm.deploy(labelled(db(1), label));
+        swarm
+    }
+
+    fn around(mut h: Harness, db: ServiceId, format: u32) -> Swarm {
+        h.write(vec![Change::RaiseFormat { format }]);
         for node in ["a", "b", "c"] {
             h.upgraded.insert(node.into());
             h.connect(&node.into());
         }
-        let mut swarm = Swarm {
+        Swarm {
             h,
-            db: id,
+            db,
             coordinator: Coordinator::default(),
             now: Duration::ZERO,
             orders: BTreeMap::new(),
@@ -84,9 +89,7 @@ impl Swarm {
             blocked: "",
             damaged: "",
             edit: |_, _, _| true,
-        };
-        swarm.deploy(labelled(db(1), label));
-        swarm
+        }
     }
 
     fn deploy(&mut self, spec: ServiceSpec) {
@@ -123,10 +126,8 @@ impl Swarm {
             error: String::from_iter(self.blocked.contains(node).then_some("in use")),
             ..copy(&it.primary.copy)
         });
-        let dropped = self
-            .claim()
-            .standbys
-            .iter()
+        let dropped = (self.h.store.claim("data").into_iter())
+            .flat_map(|it| &it.standbys)
             .flat_map(|it| &it.dropped)
             .filter(|it| it.node.as_str() == node);
         let intact = orders.primaries.into_iter().filter(|_| self.is_intact);

@@ -6,12 +6,16 @@ use model::container::Healthcheck;
 use model::volume::storage::{Declared, Storage};
 use model::what_if::{Effect, EffectKind};
 use model::{NodeState, Service, Task, TaskState};
+use notation::mounts::PROTECTED_LABEL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
 
 /// The allowance for starting a container whose image is on its host.
 const START: Duration = Duration::from_secs(5);
+/// How long a task that replaces a failed one must have run to count as working. A program that crashes at its start
+/// runs for a moment each time.
+const STEADY: Duration = Duration::from_secs(5);
 /// The services that a note names.
 const MAX_NAMES: usize = 5;
 pub(super) const NO_QUORUM: &str = "the managers have no quorum";
@@ -57,6 +61,17 @@ fn has_anonymous_volume(service: &Service) -> bool {
     let declared = Declared::of(&service.spec.labels);
     let mut mounts = service.spec.task.container.mounts.iter();
     mounts.any(|mount| !mount.read_only && declared.storage(mount, false) == Storage::Anonymous)
+}
+
+/// Whether the service should serve, and does not.
+fn is_out(view: &Store, service: &Service) -> bool {
+    let has_finished =
+        || service.spec.may_finish() && service.has_finished(view.tasks_of_service(&service.id));
+    !service.spec.mode.is_job() && serving(view, service).next().is_none() && !has_finished()
+}
+
+fn is_protected(service: &Service) -> bool {
+    service.spec.labels.contains_key(PROTECTED_LABEL)
 }
 
 fn length(effect: &Effect) -> Duration {
@@ -115,7 +130,39 @@ impl Loss<'_> {
             .any(|volume| volume.writable && loses_lease(&volume.name))
     }
 
+    /// A protected service that does not run before the loss cannot be expected to run after it.
+    fn of_stopped(&self, service: &Service) -> Option<Effect> {
+        let (view, name) = (self.before.view, &service.spec.name);
+        if self.before.is_ideal || !is_protected(service) || service.is_idle() {
+            return None;
+        }
+        let tasks = || view.tasks_of_service(&service.id);
+        let is_unsteady = |task: &Task| {
+            let slot = view.tasks_in_slot(&service.id, &task.slot_key());
+            let mut earlier = slot.iter().rev().skip_while(|it| it.id != task.id).skip(1);
+            (task.running_at).is_some_and(|at| self.before.facts.now < at + STEADY)
+                && earlier
+                    .next()
+                    .is_some_and(|it| it.status.state == TaskState::Failed)
+        };
+        let crashes =
+            serving(view, service).next().is_some() && serving(view, service).all(is_unsteady);
+        if !crashes && !is_out(view, service) {
+            return None;
+        }
+        let erring = tasks().filter(|it| !it.status.error.is_empty());
+        let reason = match erring.max_by_key(|it| it.meta.version) {
+            Some(task) => format!("it does not run even now: {}", task.status.error),
+            None => "it does not run even now".into(),
+        };
+        let remedy = format!("get service {name} to run: see 'starling service ps {name}'");
+        Some(Effect::new(EffectKind::Service, name, None, reason, remedy))
+    }
+
     fn of_tasks(&self, service: &Service) -> Vec<Effect> {
+        if let Some(effect) = self.of_stopped(service) {
+            return vec![effect];
+        }
         let (name, mut all) = (&service.spec.name, Vec::new());
         let is_lost =
             |task: &&Task| task.placed_on() == Some(&self.node.id) || self.is_paused_by_lease(task);
@@ -438,11 +485,7 @@ pub(super) fn notes(view: &Store, mounted: &BTreeMap<String, &Service>) -> Vec<S
     );
     add(
         "these services serve nothing now, and are left out",
-        services(&|it| {
-            let has_finished =
-                it.spec.may_finish() && it.has_finished(view.tasks_of_service(&it.id));
-            !it.spec.mode.is_job() && !has_finished && serving(view, it).next().is_none()
-        }),
+        services(&|it| is_out(view, it) && (!is_protected(it) || view.is_disposable(&it.id))),
     );
     add(
         "these services write to anonymous volumes, which each new task gets empty",

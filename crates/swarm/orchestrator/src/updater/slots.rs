@@ -89,8 +89,14 @@ fn is_on_full_disk(plan: &ServicePlan<'_>, member: &Member) -> bool {
 /// The task that should keep running until its successor has a node and the image. Older managers do not support
 /// predecessors.
 fn predecessor_to_keep(plan: &ServicePlan<'_>, members: &[Member]) -> Option<usize> {
-    let keeps =
-        |m: &Member| m.is_wanted() && m.is_running() && (m.dirty || is_on_full_disk(plan, m));
+    // Nobody has asked for the restart of a task that follows its stack, and the stack's host may reject its successor.
+    let follows = |m: &Member| {
+        let reason = m.task.as_ref().and_then(|it| it.replace);
+        reason == Some(ReplaceReason::Rebalance) && plan.view.sharing_host(plan.service).is_some()
+    };
+    let keeps = |m: &Member| {
+        m.is_wanted() && m.is_running() && (m.dirty || is_on_full_disk(plan, m) || follows(m))
+    };
     let known = plan.view.has(Feature::Claims);
     members.iter().position(keeps).filter(|_| known)
 }

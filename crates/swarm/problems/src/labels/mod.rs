@@ -1,5 +1,6 @@
 //! Services whose volumes are not protected as their labels ask, or are split. A deploy prints these problems too.
 
+mod apart;
 pub mod disposable;
 mod effect;
 mod failovers;
@@ -35,6 +36,7 @@ pub(crate) fn of_swarm(view: &Store) -> Vec<Problem> {
         all.extend(split::of_swarm(view, &mounters));
         all.extend(failovers::of_swarm(view, &mounters));
     }
+    all.extend(apart::of_swarm(view));
     // The slots of a service have the same problems.
     let mut seen = BTreeSet::new();
     all.retain(|problem| seen.insert(problem.id()));
@@ -49,6 +51,9 @@ pub fn concerns(id: &ServiceId, spec: &ServiceSpec) -> impl Fn(&Problem) -> bool
             problem.service == spec.name
         }
         Some(Kind::VolumeSplit | Kind::ReaderLeftBehind) => volumes.contains(&problem.volume),
+        Some(Kind::StackApart) => {
+            problem.counts() && model::stack::sharing_host(spec) == Some(&problem.stack)
+        }
         Some(Kind::HostFiles) => problem.service == spec.name && problem.counts(),
         Some(Kind::VolumeBackupTarget) => spec.labels.volumes().has_backup,
         _ => false,
@@ -84,7 +89,11 @@ pub fn of_dry_run(view: &Store, grant: &Grant, write: &Write) -> Vec<String> {
     let deployed = Vec::from_iter(services.iter().map(|it| concerns(&it.id, &it.spec)));
     all.retain(|problem| deployed.iter().any(|concerns| concerns(problem)));
     // A deploy also makes a dry run of each service alone, which prints all warnings except those that involve two services.
-    all.retain(|problem| !is_stack || Kind::of(problem) == Some(Kind::ReaderLeftBehind));
+    all.retain(|problem| match Kind::of(problem) {
+        Some(Kind::ReaderLeftBehind) => true,
+        Some(Kind::StackApart) => is_stack,
+        _ => !is_stack,
+    });
     if grant.role == UserRole::Deployer {
         crate::confine(&mut all, &grant.stacks);
     }

@@ -375,3 +375,32 @@ fn a_writable_bind_is_a_problem_if_its_service_may_move() {
         );
     }
 }
+
+#[test]
+fn a_stack_for_one_host_is_told_which_volumes_to_move() {
+    let member = |name, volumes| {
+        let spec = with(service(name, 1, volumes), STACK_LABEL, "shop");
+        with(spec, "starling.stack.host", "shared")
+    };
+    let mut world = World::new(
+        "",
+        [
+            member("db", "x y"),
+            member("web", "w"),
+            member("cache", "z"),
+        ],
+    );
+    let format = Feature::OneHost.format();
+    apply(&mut world.0, vec![Change::RaiseFormat { format }]);
+    world.claim("x", "n");
+    world.claim("y", "n");
+    world.lists(&[]);
+    world.claim("w", "b");
+    world.claim("z", "c");
+    let host = &world.0.claim("x").unwrap().host;
+    let moves =
+        format!("run 'starling volume move w {host}', and then 'starling volume move z {host}'");
+    world.lists(&[("warning stack-apart", &moves)]);
+    let db = world.0.service(&"db".into()).unwrap();
+    assert!(concerns(&db.id, &db.spec)(&of_swarm(&world.0)[0]));
+}

@@ -1,7 +1,8 @@
-//! Tasks whose placement depends on more than their template: on a volume claim, or on an older task of their slot that
-//! still runs.
+//! Tasks whose placement depends on more than their template: on a volume claim, on their stack's host, or on an older
+//! task of their slot that still runs.
 //! They are placed one by one, by checking each candidate node.
 
+use super::stacks::Candidate;
 use super::{Group, Placer, assign, unclaimed};
 use crate::class::HostNo;
 use crate::explain::{Tally, refusal};
@@ -30,6 +31,8 @@ pub(super) struct PlacementTies<'a> {
     predecessor: Option<&'a Task>,
     /// The volumes that it claims, that are already claimed, or that have unsettled copies.
     volumes: Arc<[LocalVolume]>,
+    /// The stack whose host it goes to.
+    stack: Option<&'a str>,
 }
 
 /// What the choice of a node depends on, besides the group. If one task is refused, so are the others with the same likeness.
@@ -147,6 +150,7 @@ impl<'a> Placer<'a> {
         &self,
         task: &'a Task,
         volumes: &Arc<[LocalVolume]>,
+        stack: Option<&'a str>,
     ) -> Option<PlacementTies<'a>> {
         let predecessor = self.view.predecessor(task).map(AsRef::as_ref);
         let overlaps = || {
@@ -157,10 +161,12 @@ impl<'a> Placer<'a> {
                     .iter()
                     .any(|old| old.is_wanted() && old.holds_resources())
         };
-        (predecessor.is_some() || !volumes.is_empty() || overlaps()).then(|| PlacementTies {
+        let is_tied = predecessor.is_some() || !volumes.is_empty() || stack.is_some();
+        (is_tied || overlaps()).then(|| PlacementTies {
             task,
             predecessor,
             volumes: Arc::clone(volumes),
+            stack,
         })
     }
 
@@ -259,9 +265,19 @@ impl<'a> Placer<'a> {
             let lack = |node: &Node| self.sync_volumes.as_ref()?.lack(node, added);
             let claims = Vec::from_iter(ties.volumes.iter().filter_map(|v| self.claim(&v.name)));
             let (likeness, mut checks) = (ties.likeness(added), 0);
+            let stack = ties.stack.and_then(|name| self.stacks.get(name));
+            let stack = stack.filter(|it| ties.volumes.iter().any(|v| it.has_volume(&v.name)));
+            let follow = |claims: &[&Claim]| {
+                let chosen = self.follow(ties, claims, demand, &spread)?;
+                lack(&chosen.node).map_or(Ok(chosen), Err)
+            };
             let choice = self.expected_claims(ties, &claims).and_then(|expected| {
-                match Vec::from_iter(claims.iter().copied().chain(&expected)).as_slice() {
-                    [] => match likeness.and_then(|it| refused.get(&it)) {
+                let all = Vec::from_iter(claims.iter().copied().chain(&expected));
+                match (all.as_slice(), stack.and_then(|it| it.anchor())) {
+                    ([], Some(anchor)) => follow(&[anchor]).map_err(|why| {
+                        format!("{why}; its stack stays on one host, unless it is deployed with --spread")
+                    }),
+                    ([], None) => match likeness.and_then(|it| refused.get(&it)) {
                         Some(why) => Err(why.clone()),
                         None => {
                             let nodes = ties.task.node.as_ref().map_or(view.nodes().len(), |_| 1);
@@ -271,9 +287,7 @@ impl<'a> Placer<'a> {
                             choice
                         }
                     },
-                    claims => self
-                        .follow(ties, claims, demand, &spread)
-                        .and_then(|it| lack(&it.node).map_or(Ok(it), Err)),
+                    (claims, _) => follow(claims),
                 }
             });
             view.count_steps(checks);
@@ -299,6 +313,9 @@ impl<'a> Placer<'a> {
                     self.claimed.insert(name.clone(), claim.clone());
                     self.changes.push(Change::CreateClaim(Box::new(claim)));
                 }
+            }
+            if let Some(name) = ties.stack {
+                self.note_in_stack(name, (ties.task, &ties.volumes), &node);
             }
             let change = assign(ties.task, &node, given.clone(), self.now);
             self.changes.push(change);
@@ -354,9 +371,31 @@ impl<'a> Placer<'a> {
         let old_node = ties.predecessor.and_then(|old| old.node.as_ref());
         let mut tally = Tally::default();
         let (mut best, mut full) = (None, None);
+        let stack = ties.stack.and_then(|name| self.stacks.get(name));
         for (no, host) in hosts {
             let node = &host.node;
+            let in_stack = stack.map(|stack| {
+                let mut usage = host.usage;
+                if let Some(old) = ties.predecessor.filter(|_| old_node == Some(&node.id)) {
+                    usage.subtract(old);
+                }
+                let candidate = Candidate {
+                    node,
+                    reserved: usage.reserved,
+                    is_failing: failing.contains(&no),
+                    overlaps: spread.overlapping_on(node) > 0,
+                };
+                self.rank_in_stack(stack, ties.task, &candidate)
+            });
+            let in_stack = match in_stack.transpose() {
+                Ok(rank) => rank,
+                Err(why) => {
+                    full = Some(why);
+                    continue;
+                }
+            };
             let rank = (
+                in_stack,
                 spread.around(demand, node),
                 failing.contains(&no),
                 spread.on(node),

@@ -314,9 +314,11 @@ impl Member {
             return State::InProgress("verifying that tasks are stable".to_owned());
         }
         let wanted = || snapshot.tasks.iter().filter(|it| given_up::is_wanted(it));
-        let unplaced = wanted()
-            .find(|it| it.status.waits_for() == Some(Reason::NoSuitableNode))
-            .map(|it| &it.status.err);
+        let lacks_node = |task: &&Task| match task.status.waits_for() {
+            Some(Reason::Volume) => task.status.state == "pending",
+            reason => reason == Some(Reason::NoSuitableNode),
+        };
+        let unplaced = wanted().find(lacks_node).map(|it| &it.status.err);
         let is_overdue = lasts(
             &mut self.no_node_since,
             unplaced.is_some(),

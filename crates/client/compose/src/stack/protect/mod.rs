@@ -7,6 +7,7 @@
 mod binds;
 mod files;
 mod git;
+mod hosts;
 mod https;
 mod keys;
 mod losses;
@@ -138,8 +139,9 @@ pub fn apply(
     keys::adapt(&mut work, stack);
     binds::convert(&mut work, stack, checkout);
     volumes::name_anonymous(&mut work, stack);
-    volumes::tie_to_one_host(&mut work, stack);
+    hosts::place(&mut work, stack);
     standbys::label(&mut work, stack);
+    hosts::summarize(&mut work, stack);
     options.remember(stack);
     let mut record = record::of(&work, stack, checkout);
     losses::compare(&mut work, stack, &mut record, checkout);

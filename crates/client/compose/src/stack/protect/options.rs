@@ -58,6 +58,8 @@ impl Mode {
 pub struct Options {
     /// `--protect`.
     pub mode: Option<Mode>,
+    /// `--spread`.
+    pub spread: Option<bool>,
     /// `--https`.
     pub https: Vec<Https>,
     /// `--upload`: the directories that are settings although they are mounted writable.
@@ -112,6 +114,9 @@ impl Options {
                 .any(|it| !it.is_empty())
         {
             return invalid("--omit, --keep and --accept need --protect".into());
+        }
+        if self.mode.is_none() && self.spread.is_some() {
+            return invalid("--spread needs --protect".into());
         }
         let places = Places::of(project);
         let spelled = |flag: &str, path: &String| match places.find(path) {

@@ -7,6 +7,7 @@ use api_types::service::ServiceSpec;
 use api_types::standby::STANDBY_LABEL;
 use notation::mounts::{DISPOSABLE_MOUNTS_LABEL, NETWORK_FILE_SYSTEMS, SHARED_MOUNTS_LABEL};
 
+use super::hosts::shares_host;
 use super::{Decision, Mode, PROTECTED, Work, is_listed, mounts};
 use crate::Warning;
 use crate::stack::Stack;
@@ -28,15 +29,15 @@ const CLOSE: i64 = DISTANT / 2;
 /// The hosts that keep a majority of managers when one is lost.
 const ENOUGH_HOSTS: u64 = 3;
 
-/// Whether a mount has a volume that can be claimed. Refuses one whose data would stay on its host.
-fn is_claimable(work: &mut Work<'_>, spec: &ServiceSpec, mount: &Mount) -> bool {
+/// Whether a mount has a volume that needs a claim.
+pub(super) fn is_claimed(spec: &ServiceSpec, mount: &Mount) -> bool {
     let options = mount.volume_options.clone().unwrap_or_default();
     let driver = options.driver_config.unwrap_or_default().options;
     let kind = driver.get("type").map_or("", String::as_str);
     let is_declared =
         [SHARED_MOUNTS_LABEL, DISPOSABLE_MOUNTS_LABEL].map(|key| is_listed(spec, key, mount));
     let is_per_task = [".Task.ID", ".Task.Name"].map(|it| mount.source.contains(it));
-    if mount.kind != "volume"
+    !(mount.kind != "volume"
         || mount.source.is_empty()
         || is_declared.contains(&true)
         || is_per_task.contains(&true)
@@ -45,12 +46,17 @@ fn is_claimable(work: &mut Work<'_>, spec: &ServiceSpec, mount: &Mount) -> bool 
             .get(CLAIM_LABEL)
             .is_some_and(|it| it == "false")
         || matches!(kind, "tmpfs" | "ramfs")
-        || NETWORK_FILE_SYSTEMS.contains(&kind)
-    {
+        || NETWORK_FILE_SYSTEMS.contains(&kind))
+}
+
+/// Whether it also can have one. Refuses a volume whose data would stay on its host.
+fn is_claimable(work: &mut Work<'_>, spec: &ServiceSpec, mount: &Mount) -> bool {
+    if !is_claimed(spec, mount) {
         return false;
     }
+    let mut drivers = mount.volume_options.iter().flat_map(|it| &it.driver_config);
     let is_shared = !mount.source.contains(".Task.Slot");
-    let (why, cure) = if driver.contains_key("device") {
+    let (why, cure) = if drivers.any(|it| it.options.contains_key("device")) {
         ("has a device of its host", "remove its driver_opts")
     } else if spec.mode.global.is_some() || spec.mode.global_job.is_some() {
         ("is another one on each host", "remove `mode: global`")
@@ -85,6 +91,11 @@ fn needs_several_hosts(spec: &ServiceSpec) -> bool {
         && ((1..tasks).contains(&placement.max_replicas)
             || !placement.preferences.is_empty()
             || ports.any(|it| it.publish_mode == "host" && it.published_port != 0))
+}
+
+/// Such a service gets no standbys.
+pub(super) fn stops_for_snapshots(spec: &ServiceSpec) -> bool {
+    (spec.labels.get(SNAPSHOT_LABEL)).is_some_and(|it| it.contains("mode=stop"))
 }
 
 /// The volumes of a service.
@@ -138,10 +149,10 @@ pub(super) fn label(work: &mut Work<'_>, stack: &mut Stack) {
             .map(String::as_str)
             .or((!stops).then_some(standby));
         let backup = of_group(BACKUP_LABEL).map_or(BACKUPS, String::as_str);
-        // A reader follows one writer's volumes by itself. Its label would join those of several.
-        let follows = uses
-            .iter()
-            .any(|it| it.writes && own.all.is_subset(&it.all));
+        // A reader follows one writer's volumes by itself. Its label would join those of several, which only
+        // the stack's one host should do.
+        let follows =
+            !shares_host(spec) && (uses.iter()).any(|it| it.writes && own.all.is_subset(&it.all));
         if let Some(text) = standby.filter(|_| own.writes || !(follows || own.all.is_empty())) {
             spec.labels
                 .entry(STANDBY_LABEL.into())

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use api_types::mount::{Mount, VolumeOptions};
+use api_types::mount::Mount;
 use api_types::service::{Service, ServiceSpec};
-use base64::prelude::{BASE64_STANDARD, Engine};
 use notation::mounts::{DIRECTORY_LABEL, DISPOSABLE_MOUNTS_LABEL};
 
 use super::places::quoted;
@@ -14,9 +13,6 @@ use super::{
 use crate::paths::join;
 use crate::stack::{Stack, labelled};
 use crate::{Error, Texts};
-
-/// Where services mount the volume that only keeps them on one host.
-const SAME_HOST: &str = "/.starling-same-host";
 
 /// How to fill a volume before the first deploy.
 pub(super) fn how_to_bring(work: &Work<'_>, shown: &str, volume: &str) -> String {
@@ -123,81 +119,9 @@ pub(super) fn name_anonymous(work: &mut Work<'_>, stack: &mut Stack) {
     }
 }
 
-fn is_single(spec: &ServiceSpec) -> bool {
+pub(super) fn is_single(spec: &ServiceSpec) -> bool {
     let replicated = spec.mode.replicated.as_ref();
     replicated.is_some_and(|it| it.replicas.unwrap_or(1) <= 1)
-}
-
-/// The numbers in a service's variables, command, secrets, configs and uploads.
-fn settings_of(spec: &ServiceSpec, stack: &Stack) -> BTreeSet<String> {
-    let container = spec
-        .task_template
-        .container_spec
-        .clone()
-        .unwrap_or_default();
-    let is_used = |name: &String| {
-        container.secrets.iter().any(|it| it.secret_name == *name)
-            || container.configs.iter().any(|it| it.config_name == *name)
-    };
-    let files = stack
-        .secrets_and_configs
-        .iter()
-        .filter(|it| is_used(&it.spec.name));
-    let files = files.filter_map(|it| BASE64_STANDARD.decode(&it.spec.data).ok());
-    let mut texts = [&container.env[..], &container.command, &container.args].concat();
-    texts.extend(files.map(|it| String::from_utf8_lossy(&it).into_owned()));
-    let numbers = texts
-        .iter()
-        .flat_map(|it| it.split(|it: char| !it.is_ascii_digit()));
-    numbers.map(str::to_owned).collect()
-}
-
-/// A service in the host's network reaches a port on 127.0.0.1 only on its own host. If its settings have the number of
-/// such a port, a shared volume keeps both services together, also in a failover.
-pub(super) fn tie_to_one_host(work: &mut Work<'_>, stack: &mut Stack) {
-    let singles = || stack.services.iter().filter(|it| is_single(it));
-    let mut tied = BTreeSet::new();
-    for client in singles().filter(|it| {
-        it.task_template
-            .networks
-            .iter()
-            .any(|it| it.target == "host")
-    }) {
-        let settings = settings_of(client, stack);
-        for server in singles() {
-            let ports = server.endpoint_spec.iter().flat_map(|it| &it.ports);
-            let mut local =
-                ports.filter(|it| it.host_ip.starts_with("127.") || it.host_ip == "::1");
-            if local.any(|it| settings.contains(&it.published_port.to_string())) {
-                tied.extend([client.name.clone(), server.name.clone()]);
-            }
-        }
-    }
-    let volume = format!("{}_same-host", stack.name);
-    for spec in stack
-        .services
-        .iter_mut()
-        .filter(|it| tied.contains(&it.name))
-    {
-        let row = Decision {
-            source: "network_mode: host".into(),
-            kind: "volume",
-            name: volume.clone(),
-            detail: format!("volume {volume}, which keeps these on one host"),
-            ..Decision::default()
-        };
-        work.decide(spec, row);
-        container(spec).mounts.push(Mount {
-            kind: "volume".into(),
-            source: volume.clone(),
-            target: SAME_HOST.into(),
-            volume_options: Some(VolumeOptions {
-                labels: labelled(work.project, Texts::new()),
-                ..VolumeOptions::default()
-            }),
-            ..Mount::default()
-        });
-    }
 }
 
 /// For a stack that is no longer to be protected.

@@ -183,7 +183,7 @@ impl Swarm {
 
     /// `services` and `flags` are as in a file and on the command line. Returns the refusals.
     pub(super) fn deploy(&mut self, services: &str, flags: &str) -> Result<(), String> {
-        let volumes = "{named: {}, other: {}, outer: {external: true}, bound: {driver_opts: {type: none, o: bind, device: /srv}}}";
+        let volumes = "{named: {}, other: {}, memory: {driver_opts: {type: tmpfs, device: tmpfs}}, outer: {external: true}, bound: {driver_opts: {type: none, o: bind, device: /srv}}}";
         let secrets = "{token: {file: ./token}}";
         let secrets = if services.contains("secrets:") {
             secrets
@@ -324,6 +324,7 @@ fn options(flags: &str) -> Options {
     for flag in flags.split_whitespace() {
         match flag.split_once('=').unwrap_or((flag, "true")) {
             ("--protect", mode) => options.mode = Some(Mode::parse(mode).unwrap()),
+            ("--spread", value) => options.spread = Some(value == "true"),
             ("--https", name) => options.https.push(Https::parse(name).unwrap()),
             ("--upload", path) => drop(options.upload.insert(path.into())),
             ("--empty", path) => drop(options.empty.insert(path.into())),

@@ -1,6 +1,7 @@
 //! Whole stacks: deploy, roll back, promote, and the return of an atomic deploy. Each is one proposal.
 
 mod draft;
+mod hosts;
 mod switch;
 mod undo;
 
@@ -231,6 +232,7 @@ fn deploy(
     }
     draft.end_ownerless_routes();
     ensure_fits(&draft.state, name)?;
+    hosts::ensure_placeable(view, &draft.state, name)?;
     draft.note(StackStep::Record {
         cause: StackCause::Deploy,
         restores: 0,

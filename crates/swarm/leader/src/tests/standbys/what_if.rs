@@ -50,7 +50,7 @@ impl Swarm {
         }
     }
 
-    fn what_if(&self) -> WhatIf {
+    pub(super) fn what_if(&self) -> WhatIf {
         answer(&self.h.answered(), &self.facts(), None).unwrap()
     }
 

@@ -268,7 +268,7 @@ impl Coordinator {
     }
 
     /// The age of the copy once it can take over, or why it cannot.
-    fn takeover_age(
+    pub(super) fn takeover_age(
         &mut self,
         view: &Store,
         group: &Group<'_>,

@@ -50,6 +50,7 @@ pub(super) fn recorded(view: &Store) -> Vec<Group<'_>> {
 }
 
 /// Claims on one node that must have one point in time.
+#[derive(Clone)]
 pub(super) struct Wanted<'a> {
     /// Sorted by volume.
     pub(super) claims: Vec<&'a Claim>,

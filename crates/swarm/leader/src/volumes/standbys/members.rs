@@ -10,7 +10,7 @@ use model::{
     Change, Claim, Feature, IdSource, Intent, Node, NodeId, NodeState, StandbyId, Timestamp,
 };
 use scheduler::{Mounter, SyncVolumes};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
 
@@ -29,6 +29,8 @@ pub(super) struct Pass<'a> {
     pub(super) view: &'a Store,
     pub(super) now: Duration,
     pub(super) ids: &'a mut dyn IdSource,
+    /// The nodes that have standbys of the present group, or of the other [parts of its stack](super::stacks).
+    pub(super) preferred: BTreeSet<NodeId>,
     wall: Timestamp,
     /// The standby copies on each node.
     load: BTreeMap<&'a NodeId, usize>,
@@ -94,6 +96,7 @@ impl<'a> Pass<'a> {
             view,
             now,
             ids,
+            preferred: BTreeSet::new(),
             wall,
             load,
             sync_volumes: None,
@@ -187,10 +190,11 @@ impl<'a> Pass<'a> {
     ///
     /// 1. The services can start on the node.
     /// 2. The node is not rebooted after the primary in the current run.
-    /// 3. It is the former primary and is being rebooted, because it then has nearly all of the data.
-    /// 4. It is not the primary that a synchronous standby has just replaced, which may be lost although it is not down yet.
-    /// 5. It is a worker, because workers still grant leases when the managers are lost.
-    /// 6. It has the fewest standby copies, and then the fewest tasks.
+    /// 3. It has a standby of another part of the stack.
+    /// 4. It is the former primary and is being rebooted, because it then has nearly all of the data.
+    /// 5. It is not the primary that a synchronous standby has just replaced, which may be lost although it is not down yet.
+    /// 6. It is a worker, because workers still grant leases when the managers are lost.
+    /// 7. It has the fewest standby copies, and then the fewest tasks.
     fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
         let (view, primary) = (self.view, &wanted.claims[0].node);
         if let Some(why) = view
@@ -216,6 +220,7 @@ impl<'a> Pass<'a> {
             (
                 self.verdict(wanted, node).refusal().is_some(),
                 run.is_some_and(|(run, _)| run.is_later(&node.id)),
+                !self.preferred.contains(&node.id),
                 former != Some(&node.id),
                 failed.is_some_and(|copy| copy.node == node.id),
                 node.manager.is_some(),
@@ -235,6 +240,7 @@ impl<'a> Pass<'a> {
                 .or_else(|| self.take_room(wanted, node))
             else {
                 *self.load.entry(&node.id).or_default() += 1;
+                self.preferred.insert(node.id.clone());
                 let id = StandbyId::generate(self.ids);
                 return Ok(Member {
                     id,

@@ -11,6 +11,7 @@ mod members;
 mod orders;
 mod primary;
 mod size;
+mod stacks;
 
 pub use in_step::empty_lists;
 pub(crate) use in_step::is_listed;
@@ -141,23 +142,33 @@ impl Coordinator {
         }
         let mounters = scheduler::all_mounters(view);
         let mut pass = members::Pass::new(view, &groups, now, wall, ids);
-        for mut wanted in groups::wanted(view, &mounters) {
-            if wanted.is_too_large() {
-                continue;
+        let mut of_parts = BTreeSet::new();
+        for parts in self.join_stacks(view, groups::wanted(view, &mounters), now) {
+            let recorded = Vec::from_iter(parts.iter().filter_map(groups::Wanted::recorded));
+            let members = recorded.iter().flat_map(|it| &it.state.members);
+            pass.preferred = members.map(|it| it.node.clone()).collect();
+            let mut has_begun = false;
+            for mut wanted in parts.into_iter().filter(|it| !it.is_too_large()) {
+                self.defer_sync(view, &mut wanted);
+                let mut changes = self.adjust(&mut pass, &wanted);
+                if changes.is_empty()
+                    && let Some(group) = wanted.recorded()
+                {
+                    changes.extend(self.begin_failover(&mut pass, &group, &wanted));
+                    has_begun |= !changes.is_empty();
+                }
+                decided.proposals.push(changes);
             }
-            self.defer_sync(view, &mut wanted);
-            let mut changes = self.adjust(&mut pass, &wanted);
-            if changes.is_empty()
-                && let Some(group) = wanted.recorded()
-            {
-                changes.extend(self.begin_failover(&mut pass, &group, &wanted));
+            if recorded.len() > 1 {
+                of_parts.extend(recorded.iter().map(|it| &it.state.term));
+                let ended = (!has_begun).then(|| self.end_failovers(view, &recorded, now, wall));
+                decided.proposals.extend(ended);
             }
-            decided.proposals.push(changes);
         }
         for group in &groups {
-            decided
-                .proposals
-                .push(self.end_failover(view, group, now, wall));
+            if !of_parts.contains(&group.state.term) {
+                (decided.proposals).push(self.end_failover(view, group, now, wall));
+            }
             let has_lost_stream = self.has_lost_stream(view, group, now);
             let notes = self.notes(group);
             let may_begin = group.state.needs_lease()

@@ -7,11 +7,9 @@ use notation::mounts::{DIRECTORY_LABEL, DISPOSABLE_MOUNTS_LABEL, has_user_files}
 
 use crate::paths::join;
 use crate::stack::protect::files::inside;
+use crate::stack::protect::hosts::SAME_HOST;
 use crate::stack::protect::places::below;
 use crate::stack::protect::{is_job, is_listed, mounts};
-
-/// Where services mount the volume that only keeps them on one host.
-const SAME_HOST: &str = "/.starling-same-host";
 
 /// What has files.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,0 +1,177 @@
+//! Joins the groups of a stack that runs on one host.
+//!
+//! A standby's copy has a fixed set of volumes, so a group that gains one has no standby until all are copied again. If
+//! that would take long, the group stays a *part* of its own, with its standbys on the same nodes as the other parts.
+//! They fail over in one step. After that or a move they need new copies anyway, and become one group.
+
+use super::groups::{Group, Wanted, active};
+use super::{Coordinator, REPORT_LIFE};
+use model::volume::standby::{Member, Standbys};
+use model::{Change, Claim, NodeId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use store::Store;
+
+/// The largest copy that is given up to join its group with others. A link of 1 Gbit/s sends it again in about 10 s.
+const MAX_REPEATED_BYTES: u64 = 1 << 30;
+
+/// Whether a group keeps its standbys, although its stack has further volumes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keeps {
+    No,
+    /// The primary or a standby has yet to report. If the primary is lost, the group fails over as it is.
+    ForNow,
+    Yes,
+}
+
+fn joined<'a>(groups: &[Wanted<'a>]) -> Wanted<'a> {
+    let mut claims = Vec::from_iter(groups.iter().flat_map(|it| it.claims.iter().copied()));
+    claims.sort_by_key(|it| &it.volume);
+    Wanted {
+        claims,
+        mounters: groups.iter().flat_map(|it| it.mounters.clone()).collect(),
+        policy: groups[0].policy,
+    }
+}
+
+/// The nodes that have standbys of the claims.
+fn standby_nodes(wanted: &Wanted<'_>) -> BTreeSet<NodeId> {
+    let states = wanted.claims.iter().filter_map(|it| active(it));
+    let members = states.flat_map(|it| &it.members);
+    members.map(|it| it.node.clone()).collect()
+}
+
+impl Coordinator {
+    /// Each item is one group, or the parts of a stack. A group whose labels differ from the stack's stays alone.
+    pub(super) fn join_stacks<'a>(
+        &self,
+        view: &Store,
+        groups: Vec<Wanted<'a>>,
+        now: Duration,
+    ) -> Vec<Vec<Wanted<'a>>> {
+        let (mut all, mut stacks) = (Vec::new(), BTreeMap::<_, Vec<Vec<Wanted<'a>>>>::new());
+        for group in groups {
+            let labelled = (group.mounters.iter()).filter(|it| it.protection.standby.is_some());
+            let stack = labelled
+                .filter_map(|it| view.sharing_host(it.service))
+                .min();
+            let Some(stack) = stack else {
+                all.push(vec![group]);
+                continue;
+            };
+            let claim = group.claims[0];
+            let known = stacks.entry((stack, &claim.node)).or_default();
+            match known.iter_mut().find(|it| it[0].policy == group.policy) {
+                Some(alike) => alike.push(group),
+                None => known.push(vec![group]),
+            }
+        }
+        for groups in stacks.into_values().flatten() {
+            let whole = joined(&groups);
+            if whole.is_too_large() {
+                all.extend(groups.into_iter().map(|it| vec![it]));
+            } else if whole.recorded().is_some() {
+                all.push(vec![whole]);
+            } else {
+                all.push(self.parts(view, whole, &groups, now));
+            }
+        }
+        all
+    }
+
+    /// The recorded groups in `whole` that keep their standbys, and then one for all other volumes. `groups` are those
+    /// that the services tie together.
+    fn parts<'a>(
+        &self,
+        view: &Store,
+        whole: Wanted<'a>,
+        groups: &[Wanted<'a>],
+        now: Duration,
+    ) -> Vec<Wanted<'a>> {
+        let term = |claim: &'a Claim| active(claim).map(|it| &it.term);
+        // Each part's standbys must suit all services.
+        let part = |claims| Wanted {
+            claims,
+            ..whole.clone()
+        };
+        // Unless its standbys have every write, a service needs one snapshot of all its volumes.
+        let may_divide =
+            (whole.policy).is_some_and(|it| it.each_write && !it.allows_older_copies());
+        let divides = |key| {
+            let count = |it: &Wanted<'a>| it.claims.iter().filter(|it| term(it) == key).count();
+            groups
+                .iter()
+                .any(|it| (1..it.claims.len()).contains(&count(it)))
+        };
+        let mut by_term = BTreeMap::<_, Vec<_>>::new();
+        for &claim in &whole.claims {
+            by_term.entry(term(claim)).or_default().push(claim);
+        }
+        let (mut parts, mut rest, mut is_decided) = (Vec::new(), Vec::new(), true);
+        for (key, claims) in by_term {
+            let part = part(claims);
+            let recorded = part.recorded().filter(|it| {
+                it.state.policy.is_sync == whole.is_sync() && may_divide || !divides(key)
+            });
+            match recorded.map_or(Keeps::No, |it| self.keeps(view, it.node(), it.state, now)) {
+                Keeps::No => rest.extend(part.claims),
+                keeps => {
+                    is_decided &= keeps == Keeps::Yes;
+                    parts.push(part);
+                }
+            }
+        }
+        rest.sort_by_key(|it| &it.volume);
+        let rest = (!rest.is_empty()).then(|| part(rest));
+        // A new part that is soon joined with the others would be copied twice.
+        parts.extend(rest.filter(|it| is_decided || it.recorded().is_some()));
+        let recorded = parts.iter().filter(|it| it.recorded().is_some());
+        let nodes = recorded.map(standby_nodes).filter(|it| !it.is_empty());
+        match nodes.reduce(|a, b| &a & &b) {
+            Some(common) if common.is_empty() && is_decided => vec![whole],
+            _ => parts,
+        }
+    }
+
+    /// Ends the failovers of all parts in one proposal. Otherwise a primary that returns could keep some of them.
+    pub(super) fn end_failovers(
+        &mut self,
+        view: &Store,
+        parts: &[Group<'_>],
+        now: Duration,
+        wall: Timestamp,
+    ) -> Vec<Change> {
+        let mut changes = Vec::new();
+        let is_preparing = |part: &Group<'_>| {
+            (part.failing_over())
+                .is_some_and(|it| self.takeover_age(view, part, it, now) == Ok(None))
+        };
+        if !parts.iter().any(is_preparing) {
+            for part in parts {
+                let mut own = self.end_failover(view, part, now, wall);
+                // One task may have volumes of several parts.
+                own.retain(|it| !changes.contains(it));
+                changes.extend(own);
+            }
+        }
+        changes
+    }
+
+    fn keeps(&self, view: &Store, primary: &NodeId, state: &Standbys, now: Duration) -> Keeps {
+        let reports = || state.members.iter().map(|it| self.report_of(it, now));
+        let is_large = |member: &Member| {
+            let snapshot = self.report_of(member, now).and_then(|it| it.snapshot);
+            snapshot.is_some_and(|it| it.bytes > MAX_REPEATED_BYTES)
+        };
+        let is_new_leader = now < REPORT_LIFE && reports().any(|it| it.is_none());
+        if state.members.is_empty() {
+            Keeps::No
+        } else if is_new_leader || !self.is_intact(view, primary, &state.term, now) {
+            Keeps::ForNow
+        } else if state.members.iter().any(is_large) {
+            Keeps::Yes
+        } else {
+            Keeps::No
+        }
+    }
+}
