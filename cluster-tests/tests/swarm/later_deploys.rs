@@ -76,8 +76,8 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
         }
         // The service is stopped now, so nothing tells that the other directory has no file.
         reader.sh(&format!("cd clone; {kept} --accept shop_cache"))?;
-        let seen = exec("cd /app/up; cat b; stat -c '%u %h' a; stat -c '%s %b' hole; stat -c %u .")?;
-        has(&seen, "photo\n33 2\n1073741824 0\n33")
+        let seen = exec("cd /app/up; cat b; stat -c %u:%h a; stat -c %s:%b hole; stat -c %u .")?;
+        has(&seen, "photo\n33:2\n1073741824:0\n33")
     })?;
     story.step("after a rollback, the copy is out of date", || {
         reader.sh("starling stack rollback shop")?;

@@ -42,7 +42,7 @@ use console::session::Session;
 pub enum StackCommand {
     /// Deploy a new stack or update an existing stack
     #[command(visible_alias = "up")]
-    Deploy(DeployArgs),
+    Deploy(Box<DeployArgs>),
     /// List stacks
     #[command(visible_alias = "list")]
     Ls {
