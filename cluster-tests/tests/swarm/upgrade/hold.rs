@@ -49,6 +49,8 @@ fn held_hosts_deploy_a_protected_stack_and_return_to_0_6_0_with_it() -> Result<(
         || {
             shop.deploy("first")?;
             shop.deploy("second")?;
+            let gather = "cd ../shop; ! starling stack deploy --resolve-image never --spread=false shop 2>&1";
+            says(manager, gather, "remove hold-version")?;
             let snapshots = || sh(manager, "ls data/swarm/raft | grep snapshot || true");
             let before = snapshots()?;
             eventually("a new snapshot", DEADLINE, || {
@@ -62,7 +64,12 @@ fn held_hosts_deploy_a_protected_stack_and_return_to_0_6_0_with_it() -> Result<(
         shop.outlives_the_change_to(&released)?;
         shop.serves("second")
     })?;
-    story.step("0.6.0 deploys it", || shop.deploy("third"))?;
+    story.step("0.6.0 would have deployed the same", || {
+        let before = shop.tasks()?;
+        shop.deploy("second")?;
+        ensure!(shop.tasks()? == before, "a task was replaced");
+        Ok(())
+    })?;
     story.step("its standby takes over", || shop.survives_its_host())?;
     cluster.take_down()
 }

@@ -80,6 +80,14 @@ impl<'a> Shop<'a> {
         eventually("the page", DEADLINE, || says(self.manager()?, fetch, page))
     }
 
+    pub(super) fn tasks(&self) -> Result<BTreeSet<String>> {
+        let (api, mut all) = (self.manager()?.api(), BTreeSet::new());
+        for service in ["shop_web", "shop_db"] {
+            all.extend(ids(&serves(&api, service, 1, DEADLINE)?));
+        }
+        Ok(all)
+    }
+
     /// Waits until the standby is in step, and returns the primary.
     fn in_step(&self) -> Result<&'a Host> {
         eventually("the standby is in step", DEADLINE, || {
@@ -120,13 +128,7 @@ impl<'a> Shop<'a> {
         // On a busy machine, a daemon's restart takes longer than a failover waits. The next deploy resets the label.
         let patient = "service update -d --label-add starling.standby=sync=write,failover=auto,failover-after=5m shop_db";
         self.manager()?.cli_words(patient, &[])?;
-        let tasks = || {
-            let api = self.manager()?.api();
-            let tasks = ["shop_web", "shop_db"].map(|it| serves(&api, it, 1, DEADLINE));
-            let tasks = tasks.into_iter().map(|it| Ok(ids(&it?)));
-            tasks.collect::<Result<Vec<_>>>()
-        };
-        let (before, leader) = (tasks()?, self.0.leader()?);
+        let (before, leader) = (self.tasks()?, self.0.leader()?);
         let mut order = Vec::from_iter(self.0.hosts().filter(|it| it.name() != leader.name()));
         order.insert(1, leader);
         for host in order {
@@ -140,7 +142,7 @@ impl<'a> Shop<'a> {
         eventually("a backup", DEADLINE, || {
             self.manager()?.cli_words(backup, &[])
         })?;
-        ensure!(tasks()? == before, "a task was replaced");
+        ensure!(self.tasks()? == before, "a task was replaced");
         Ok(())
     }
 

@@ -105,7 +105,7 @@ pub(super) fn place(work: &mut Work<'_>, stack: &mut Stack) {
     match layout {
         Layout::Undecided if work.options.spread.is_some() => work.refusals.push(Warning {
             about,
-            message: "--spread=false needs Starling 0.7.0 on all nodes: upgrade them first".into(),
+            message: "--spread=false needs Starling 0.7.0 on all nodes: upgrade them first, or remove hold-version from their settings".into(),
         }),
         Layout::Undecided if are_several && work.facts.swarm.keeps_together => {
             work.warnings.push(Warning {
