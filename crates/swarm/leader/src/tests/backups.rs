@@ -267,7 +267,8 @@ fn the_frequent_backups_of_a_stack_share_a_run_unless_one_would_impose_on_anothe
         &[(BACKUP_LABEL, "every=2m"), shop],
     ));
     h.start(writer("other", &["other"], &[often, (STACK, "blog")]));
-    h.start(writer("reaches", &["own", "other"], &[often, shop]));
+    let shares = (notation::writers::WRITES_WITH_LABEL, "blog");
+    h.start(writer("reaches", &["own", "other"], &[often, shop, shares]));
     h.start(writer(
         "runs",
         &["runs"],

@@ -317,7 +317,7 @@ fn a_node_that_was_down_deletes_its_volume_and_not_the_next_stacks() {
 #[test]
 fn a_volume_that_someone_else_mounts_keeps_its_claim_and_loses_its_stamp() {
     let reader = mounting(&replicated("reader", 0), "pr-1_data", true);
-    let templated = mounting(&replicated("pr-1_data", 0), "{{.Service.Name}}", false);
+    let templated = mounting(&replicated("pr-1_data", 0), "{{.Service.Name}}", true);
     let mut external = reader.clone();
     external.labels.insert(STACK_LABEL.into(), "pr-1".into());
     let (mut h, _) = with_preview();
