@@ -43,6 +43,7 @@ pub(crate) mod secrets_and_configs;
 pub(crate) mod service_actions;
 pub(crate) mod service_update;
 pub(crate) mod services;
+mod stack_host_names;
 pub(crate) mod stack_list;
 pub(crate) mod stack_protection;
 pub(crate) mod stacks;

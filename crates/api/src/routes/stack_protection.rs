@@ -58,6 +58,7 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
         true => api.swarm.query(Query::Stack(stack.into())).await?.stack,
         false => None,
     };
+    let host_names = super::stack_host_names::of(api, stack, &nodes).await?;
     let asked = call.query.get("volumes").split_terminator(',');
     let is_admin = !crate::scope::is_deployer(&api.actor);
     Ok(json(&StackProtection {
@@ -69,6 +70,7 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
         outdated: outdated.map(|it| it.hostname().into()).unwrap_or_default(),
         keeps_together: nodes.iter().all(|node| node.has(Feature::OneHost)),
         hosts: active.len() as u64,
+        host_names,
         round_trip: i64::try_from(median.as_nanos()).unwrap_or(i64::MAX),
         volumes: volumes.into_iter().cloned().collect(),
     }))

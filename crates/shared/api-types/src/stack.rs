@@ -27,8 +27,19 @@ go_json! {
         is_due: bool = "Due" omitempty,
     }
 
+    /// The host name of a service's only replica, or of the container that `migrate` has found for it.
+    pub struct StackHostName {
+        /// The service's name in the swarm.
+        service: String = "Service",
+        name: String = "Name",
+        /// The volumes that the service writes to, by their targets.
+        volumes: crate::StringMap = "Volumes" omitempty,
+    }
+
     /// The response to `GET /stacks/{name}/protection`.
     pub struct StackProtection {
+        /// The host names that the stack's services have or had, the latest first. It is omitted while a node is older than 0.7.0.
+        host_names: Option<Vec<StackHostName>> = "HostNames" omitempty,
         /// Whether the swarm ties tasks to their volumes.
         has_claims: bool = "HasClaims",
         /// Whether volumes' backups have a destination.

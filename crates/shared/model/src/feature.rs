@@ -190,6 +190,7 @@ features! {
     LateRounds:       "doubt about a round that ends after a restore", V0_6, Managers;
     StackRecords:     "the record of a protected stack",      V0_7, Managers | AllNodes;
     OneHost:          "stacks that stay on one host",         V0_7, Managers | AllNodes;
+    AsUnderCompose:   "the names and uploads of a protected stack, as under Compose", V0_7, Managers | AllNodes;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -13,6 +13,7 @@ use crate::task::{RestartCondition, RestartPolicy};
 use crate::validate::{self, Invalid};
 use crate::volume::storage::{Declared, Storage};
 use crate::{Driver, Mode, NodeId, Service, ServiceSpec, TaskSpec};
+use notation::mounts::{PROTECTED_LABEL, WRITABLE_UPLOADS_LABEL};
 use std::sync::Arc;
 
 /// The container label of a one-off task. Its value is the name of the service. Only the leader may set it.
@@ -87,7 +88,9 @@ impl OneOff {
         let has_no_effect =
             |key: &str| !key.starts_with("starling.") && !key.starts_with("traefik.");
         // The node prepares it as it does the service's tasks.
-        let stays = |key: &str| has_no_effect(key) || key == notation::mounts::PROTECTED_LABEL;
+        let stays = |key: &str| {
+            has_no_effect(key) || [PROTECTED_LABEL, WRITABLE_UPLOADS_LABEL].contains(&key)
+        };
         let labels = of.labels.iter().filter(|(key, _)| stays(key));
         let mut job = ServiceSpec {
             name: format!("{:.length$}{suffix}", of.name),

@@ -3,6 +3,7 @@
 mod code;
 pub mod disposable;
 mod history;
+pub mod host_name;
 mod rollback;
 mod switches;
 

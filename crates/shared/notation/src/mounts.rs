@@ -13,6 +13,13 @@ pub const SHARED_HOST: &str = "shared";
 /// The label of a volume mount that replaces a directory of a project. As for a bind, a missing subpath is created. If
 /// the volume was created with the label, and not imported, a directory that is root's goes to the container's user.
 pub const DIRECTORY_LABEL: &str = "starling.stack.directory";
+/// The label with the host name of a protected service's only replica. A task has it only if it gets that name.
+pub const HOST_NAME_LABEL: &str = "starling.stack.hostname";
+/// How the labels of the config of [`migration_record`] begin that have a host name. The service's name in the swarm follows.
+pub const MIGRATED_HOST_NAME: &str = "hostname:";
+/// The label of each service with uploads, once all nodes know it: a JSON list of the targets of those archives that the
+/// file mounts writable, apart from directories of data.
+pub const WRITABLE_UPLOADS_LABEL: &str = "starling.stack.writable";
 /// The label of a new archive to which the leader adds files of a stored one, since no client can read those. It is a JSON
 /// list: the name of that secret, and then the paths below [`ARCHIVE_ROOT`]. It is not stored.
 pub const KEPT_FILES_LABEL: &str = "starling.stack.keep";
@@ -60,6 +67,12 @@ const REMOVABLE: &str = "/run/media";
 /// The file systems that several hosts mount at once.
 #[rustfmt::skip]
 pub const NETWORK_FILE_SYSTEMS: [&str; 10] = ["9p", "ceph", "cifs", "gfs2", "glusterfs", "lustre", "nfs", "nfs4", "ocfs2", "smb3"];
+
+/// The name of the config in whose labels `migrate` records what it has copied of a Compose project.
+pub fn migration_record(project: &str) -> String {
+    // A config's name has at most 64 characters.
+    format!("{project:.55}.migrated")
+}
 
 /// Whether a path of a host may have files of its users: it is neither a socket nor the system's.
 pub fn has_user_files(path: &str) -> bool {

@@ -430,6 +430,7 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                         (
                             node.data_path(),
                             sends_from_host(node),
+                            node.has(model::Feature::AsUnderCompose),
                             can_be_reached(node),
                             node.status.state == NodeState::Down,
                             description,

@@ -1,6 +1,8 @@
 //! The facts about a network member other than its addresses.
 
-use model::{Network, Node, Task};
+use model::stack::{self, host_name};
+use model::{Feature, Network, Node, Task};
+use notation::mounts::PROTECTED_LABEL;
 use notation::template::service::expand;
 
 /// The DNS names that refer only to this task. The first is the name of its addresses, and the last is used in SRV
@@ -15,22 +17,46 @@ pub(super) fn names(task: &Task, node: &Node, network: &Network) -> Vec<String> 
         let aliases = attachments
             .filter(|on| on.target == network.id.as_str())
             .flat_map(|on| &on.aliases);
-        let mut of_service = aliases.map(String::as_str).chain([&*task.service_name]);
-        let resolves = model::stack::has_aliases_on(&network.spec.labels, &task.service_labels);
-        names.extend(
-            hostname(task, node)
-                .filter(|_| resolves)
-                .filter(|own| !of_service.any(|name| name.eq_ignore_ascii_case(own))),
-        );
+        let of_service = aliases.map(String::as_str).chain([&*task.service_name]);
+        if stack::has_aliases_on(&network.spec.labels, &task.service_labels) {
+            let of_compose = compose_names(task, of_service.clone())
+                .filter(|_| node.has(Feature::AsUnderCompose));
+            for own in hostname(task, node)
+                .into_iter()
+                .chain(of_compose.into_iter().flatten())
+            {
+                let is_same = |name: &str| name.eq_ignore_ascii_case(&own);
+                if !of_service.clone().any(is_same) && !names.iter().any(|it| is_same(it)) {
+                    names.push(own);
+                }
+            }
+        }
         names.retain(|name| !name.is_empty());
     }
     names.push(format!("{}.{}", task.slot_key(), task.service_name));
     names
 }
 
+/// The names that Compose 2 and Compose 1 give the container of a protected stack's replica.
+fn compose_names<'a>(
+    task: &Task,
+    mut aliases: impl Iterator<Item = &'a str>,
+) -> Option<[String; 2]> {
+    let labels = &task.service_labels;
+    let is_replica = task.slot != 0 && task.spec.one_off_of().is_none();
+    let stack = stack::of(labels).filter(|_| is_replica && labels.contains_key(PROTECTED_LABEL))?;
+    let own = task.service_name.strip_prefix(stack)?.strip_prefix('_')?;
+    // Only the alias has the dots of the service's key in the file.
+    let key = aliases.find(|it| it.replace('.', "-") == own)?;
+    Some(['-', '_'].map(|mark| format!("{stack}{mark}{key}{mark}{}", task.slot)))
+}
+
 /// Expands the hostname template as the task's node does. If that fails, the node creates no container.
 fn hostname(task: &Task, node: &Node) -> Option<String> {
     let template = &task.spec.container.hostname;
+    if template.is_empty() {
+        return host_name::labelled(&task.service_labels).map(str::to_owned);
+    }
     if !template.contains("{{") {
         return Some(template.clone());
     }

@@ -319,7 +319,13 @@ fn spec_of_slot<'s>(view: &Store, service: &'s Service, task: &Task) -> (&'s Ser
 fn take_spec_of(view: &Store, service: &Service, has: &AssignedTask, task: &mut Task) -> bool {
     let (spec, version) = spec_of_slot(view, service, task);
     task.service_name = spec.name.as_str().into();
-    task.service_labels = Arc::new(spec.labels.to_map());
+    let mut labels = spec.labels.to_map();
+    // The task may have it from an earlier one.
+    let host_name = has
+        .service_labels
+        .get_key_value(notation::mounts::HOST_NAME_LABEL);
+    labels.extend(host_name.map(|(key, name)| (key.clone(), name.clone())));
+    task.service_labels = Arc::new(labels);
     let reported = std::mem::replace(&mut task.endpoint, spec.endpoint.clone());
     if !has.ports.is_empty() && !task.own_ports().eq(has.ports.iter().cloned()) {
         task.endpoint = reported;

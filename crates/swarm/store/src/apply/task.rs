@@ -5,7 +5,10 @@ use crate::Holder;
 use crate::guard::ensure;
 use model::change::{Change, NewTask, Refusal};
 use model::task::GenericResource;
-use model::{DesiredState, Feature, Labels, NodeId, Service, Task, TaskId, TaskState, TaskStatus};
+use model::{
+    DesiredState, Feature, Labels, NodeId, Service, ServiceSpec, SlotKey, Task, TaskId, TaskState,
+    TaskStatus,
+};
 use std::sync::Arc;
 
 impl Run<'_> {
@@ -92,6 +95,7 @@ impl Run<'_> {
         let (service_name, service_labels) = self.shared_names(&service, new.spec_version);
         let spec = service.spec_for_tasks(new.spec_version);
         let spec = spec.unwrap_or(&service.spec);
+        let service_labels = self.with_host_name(service_labels, new, spec);
         self.put(Task {
             id: new.id.clone(),
             meta: self.new_meta(),
@@ -117,6 +121,24 @@ impl Run<'_> {
             predecessor: None,
         });
         Ok(())
+    }
+
+    fn with_host_name(
+        &self,
+        labels: Arc<Labels>,
+        new: &NewTask,
+        spec: &ServiceSpec,
+    ) -> Arc<Labels> {
+        if !Feature::AsUnderCompose.is_in(self.format) {
+            return labels;
+        }
+        let of_service = self.tables.indexes.services.get(&new.service);
+        let slot = of_service.and_then(|it| it.slots.get(&SlotKey::Replica(new.slot)));
+        let earlier = slot.into_iter().flatten().rev().map(|task| {
+            let node = task.node.as_ref().and_then(|id| self.tables.nodes.get(id));
+            (&**task, node.map(|it| &**it))
+        });
+        model::stack::host_name::for_new_task(labels, spec, earlier)
     }
 
     /// The service's name and labels, shared by all tasks of one spec version.

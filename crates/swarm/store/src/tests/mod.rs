@@ -1,6 +1,7 @@
 mod cluster;
 mod disposable;
 mod guards;
+mod host_names;
 mod networks;
 mod random;
 mod reads;
