@@ -34,6 +34,8 @@ pub(crate) struct Container {
     pub(crate) mounted_layers: Vec<LayerHold>,
     /// Secrets and configs, kept until it starts. `None` if they have not arrived yet.
     pub(crate) injected: Mutex<Option<Injected>>,
+    /// The files of its volumes that uploads hide, once it runs and they have been read.
+    pub(crate) hidden: std::sync::OnceLock<Vec<String>>,
     /// The last run that has a health monitor.
     pub(crate) monitored: AtomicU64,
     /// The last run whose OOM kills are watched.
@@ -91,6 +93,7 @@ impl Container {
             layers,
             mounted_layers: Vec::new(),
             injected: Mutex::new(None),
+            hidden: std::sync::OnceLock::new(),
             monitored: AtomicU64::new(0),
             oom_watched: AtomicU64::new(0),
             ends: watch::Sender::default(),

@@ -16,6 +16,20 @@ pub struct Injected {
     pub user_directories: Vec<PathBuf>,
     /// Variables.
     pub env: Vec<InjectedVariable>,
+    /// What becomes of the empty files in volumes on which files and trees are mounted.
+    pub mount_points: MountPoints,
+}
+
+/// How a start treats the mount points in a container's volumes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MountPoints {
+    /// They stay for ever, as in Docker.
+    #[default]
+    Ignored,
+    /// Those that are marked and no longer used are removed.
+    Removed,
+    /// New ones are marked too, and a file of the volume that a tree hides is reported.
+    Marked,
 }
 
 impl Injected {

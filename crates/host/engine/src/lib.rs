@@ -80,6 +80,7 @@ mod stop;
 pub mod streams;
 mod supervise;
 mod update;
+mod uploads;
 pub mod usage;
 mod volumes;
 
@@ -99,7 +100,7 @@ pub use error::{
 };
 pub use events::{ContainerAction, ContainerEvent};
 pub use health::{Health, HealthStatus, PROBE_FAILED, Probe, ProbeResult};
-pub use inject::{Injected, InjectedFile, InjectedVariable};
+pub use inject::{Injected, InjectedFile, InjectedVariable, MountPoints};
 pub use limits::{check as check_ulimits, lower as lower_ulimits};
 pub use networks::{ClusterNetworks, LeaseRequest, NetworkError};
 pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, State};

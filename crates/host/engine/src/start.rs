@@ -101,7 +101,9 @@ impl Engine {
 
     /// Acquires the resources for a run. Call [`Engine::release`] afterwards, even if this fails.
     async fn acquire(&self, container: &Arc<Container>) -> Result<spec::Sources, StartError> {
-        self.mount_unless_interrupted(container).await
+        let sources = self.mount_unless_interrupted(container).await?;
+        self.prepare_uploads(container).await?;
+        Ok(sources)
     }
 
     /// Releases what [`Engine::acquire`] acquired, in this daemon or an earlier one, before the exit is reported.

@@ -16,6 +16,7 @@ pub(crate) mod image;
 pub(crate) mod lease;
 mod mark;
 mod mirror;
+pub(crate) mod mount_points;
 mod older;
 mod snapshot;
 mod standby;

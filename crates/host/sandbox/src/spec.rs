@@ -411,13 +411,19 @@ impl std::fmt::Debug for InjectedFile {
     }
 }
 
-/// A file, or a directory with all below it. It is stored only in memory and mounted read-only.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A file, or a directory with all below it. It is stored only in memory, and its content cannot be changed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InjectedTree {
     /// Absolute path in the container; created when absent, with its parents.
     pub target: PathBuf,
     /// The first has an empty path and is not a link. Each other one comes after its directory.
     pub entries: Vec<TreeEntry>,
+    /// Whether owners and modes may be changed, as far as the kernel allows that. Otherwise it is mounted read-only.
+    #[serde(default)]
+    pub accepts_chown: bool,
+    /// The user and the group that own it, unless the container's user could then not read it.
+    #[serde(default)]
+    pub owner: Option<(u32, u32)>,
 }
 
 /// A part of an [`InjectedTree`].

@@ -1,10 +1,10 @@
 //! Unpacks the secrets that are archives of a project's files. [`notation::mounts::ARCHIVE_MODE`] has the format.
 
 use engine::Injected;
-use model::ContainerSpec;
+use model::{ContainerSpec, Labels};
 use notation::mounts::{
     ARCHIVE_ROOT, MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_ARCHIVE_MOUNTS,
-    MAX_TASK_ARCHIVE_BYTES, WRITABLE_DIRECTORY,
+    MAX_TASK_ARCHIVE_BYTES, WRITABLE_DIRECTORY, WRITABLE_UPLOADS_LABEL,
 };
 use sandbox::spec::{EntryKind, InjectedTree, TreeEntry};
 use std::collections::BTreeMap;
@@ -18,6 +18,8 @@ const GZIP: [u8; 2] = [0x1f, 0x8b];
 pub(crate) struct Archives {
     /// Where the task mounts something.
     targets: Vec<PathBuf>,
+    /// The targets that the Compose file mounts writable.
+    writable: Vec<PathBuf>,
     bytes: usize,
 }
 
@@ -26,11 +28,19 @@ fn refused<T>(why: impl Into<String>) -> io::Result<T> {
 }
 
 impl Archives {
-    pub(crate) fn of(spec: &ContainerSpec) -> Archives {
+    pub(crate) fn of(spec: &ContainerSpec, labels: &Labels) -> Archives {
+        let listed = labels.get(WRITABLE_UPLOADS_LABEL);
+        let listed = listed.and_then(|it| serde_json::from_str::<Vec<PathBuf>>(it).ok());
+        let directories = spec
+            .mounts
+            .iter()
+            .filter(|it| it.replaces_directory() && !it.read_only);
+        let directories = directories.map(|it| PathBuf::from(&it.target));
         let mounts = spec.mounts.iter().map(|it| &it.target);
         let targets = mounts.chain(spec.secrets.iter().map(|it| &it.file.name));
         Archives {
             targets: targets.map(PathBuf::from).collect(),
+            writable: directories.chain(listed.into_iter().flatten()).collect(),
             bytes: 0,
         }
     }
@@ -59,6 +69,15 @@ impl Archives {
         if entries.len() > MAX_ARCHIVE_ENTRIES {
             return refused(format!("it has more than {MAX_ARCHIVE_ENTRIES} files"));
         }
+        // Each entry then has a mount of its own.
+        let is_small = |entries: &[TreeEntry]| {
+            entries
+                .iter()
+                .filter(|it| it.mode != WRITABLE_DIRECTORY)
+                .count()
+                <= MAX_ARCHIVE_MOUNTS
+        };
+        let accepts_chown = self.writable.iter().any(|it| it == target) && is_small(&entries);
         // The task's other mounts below `target` take precedence over the archive's files.
         let deeper = self.targets.iter();
         let deeper = Vec::from_iter(deeper.filter(|it| it.starts_with(target) && *it != target));
@@ -86,7 +105,8 @@ impl Archives {
                 None => {
                     injected.trees.push(InjectedTree {
                         target: path.clone(),
-                        entries: Vec::new(),
+                        accepts_chown,
+                        ..InjectedTree::default()
                     });
                     injected.trees.len() - 1
                 }
@@ -158,7 +178,12 @@ mod tests {
 
     fn unpack(archive: &[u8]) -> Result<Injected, String> {
         let targets = vec!["/app".into(), "/app/cache".into()];
-        let (mut archives, mut injected) = (Archives { targets, bytes: 0 }, Injected::default());
+        let mut archives = Archives {
+            targets,
+            writable: Vec::new(),
+            bytes: 0,
+        };
+        let mut injected = Injected::default();
         let unpacked = archives.unpack(Path::new("/app"), archive, &mut injected);
         unpacked.map(|()| injected).map_err(|it| it.to_string())
     }

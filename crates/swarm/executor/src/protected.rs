@@ -1,8 +1,8 @@
 //! What a task of a protected stack gets because its file was written for another host.
 
-use engine::{ContainerConfig, Engine, Injected, MountKind, VolumeError};
+use engine::{ContainerConfig, Engine, Injected, MountKind, MountPoints, NetworkMode, VolumeError};
 use model::assignment::AssignedTask;
-use notation::mounts::{DIRECTORY_LABEL, PROTECTED_LABEL};
+use notation::mounts::{DIRECTORY_LABEL, PROTECTED_LABEL, WRITABLE_UPLOADS_LABEL};
 
 pub(crate) fn adapt(
     engine: &Engine,
@@ -14,6 +14,19 @@ pub(crate) fn adapt(
     if task.service_labels.contains_key(PROTECTED_LABEL) {
         for name in engine::lower_ulimits(&mut config.ulimits) {
             tracing::warn!(service = %task.service_name, name, "a ulimit is lowered to this host's");
+        }
+        injected.mount_points = match task.service_labels.contains_key(WRITABLE_UPLOADS_LABEL) {
+            true => MountPoints::Marked,
+            false => MountPoints::Removed,
+        };
+    }
+    if let Some(name) = model::stack::host_name::labelled(&task.service_labels)
+        && config.hostname.is_empty()
+    {
+        name.clone_into(&mut config.hostname);
+        if config.network == NetworkMode::Host {
+            // Programs resolve their own name, which this host's file may lack.
+            config.extra_hosts.push(format!("127.0.1.1 {name}"));
         }
     }
     // Data that was brought along keeps its owners.

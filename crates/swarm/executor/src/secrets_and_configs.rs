@@ -76,7 +76,7 @@ fn injected(
         context: crate::template::context(task, node),
         budget: Budget::for_files(),
     };
-    let mut archives = Archives::of(spec);
+    let mut archives = Archives::of(spec, &task.service_labels);
     for secret in &spec.secrets {
         let data = source.content(SecretOrConfigKind::Secret, &secret.id, &secret.name)?;
         let file = file(SECRETS, &secret.file, data)?;

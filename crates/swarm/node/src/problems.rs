@@ -16,6 +16,7 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
     problems.extend(host.disk_space().problem());
     problems.extend(engine.snapshot_problems());
     problems.extend(engine.server_problems());
+    problems.extend(engine.upload_problem());
     problems.extend(host.routing().problems());
     problems.extend(host.local_backups().problems());
     problems.extend(crate::backups::own_disk::problem(swarm, info.node.as_ref()).await);

@@ -514,6 +514,20 @@ impl Store {
         Ok(at)
     }
 
+    /// Runs `work` on the content of a volume that is mounted for a container. No other container mounts it meanwhile.
+    pub(crate) fn with_content(
+        &self,
+        mount: &VolumeMount,
+        work: impl FnOnce(&Path) -> io::Result<()>,
+    ) -> Result<(), VolumeError> {
+        let entry = lock(&self.index).entries.get(&mount.name).cloned();
+        let entry = entry.ok_or_else(|| VolumeError::NotFound(mount.name.clone()))?;
+        let _busy = lock(&entry.busy);
+        self.check_not_leaving(&mount.name)?;
+        let content = self.content_for(&entry, mount)?;
+        work(&content).map_err(io_error(&content))
+    }
+
     /// Unmounts a container's temporary subpath mounts, once it has its own mounts or has failed to start.
     pub(crate) fn started(&self, container: &str) {
         if let Err(error) = subpath::unmount(&self.paths.mounts(), container) {

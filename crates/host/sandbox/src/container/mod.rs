@@ -5,6 +5,7 @@
 
 pub(crate) mod apparmor;
 pub(crate) mod capabilities;
+mod chownable;
 pub(crate) mod console;
 pub(crate) mod devices;
 pub(crate) mod error;

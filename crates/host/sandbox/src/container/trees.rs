@@ -8,6 +8,7 @@ use rooted::Links;
 use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, Uid};
 use rustix::io::Errno;
 
+use super::chownable::{self, Overlay};
 use super::error::{Context, SetupError};
 use super::files::{memory_for, staged};
 use super::mounts::check_target;
@@ -24,11 +25,19 @@ const KERNEL_FILE_SYSTEMS: [u32; 4] = [0x9fa0, 0x6265_6572, 0x0027_e0eb, 0x6367_
 
 /// The mounted trees. They stay writable until all mount points in them exist.
 #[must_use]
-pub(super) struct Unsealed(Vec<OwnedFd>);
+#[derive(Default)]
+pub(super) struct Unsealed {
+    /// Those that become read-only.
+    mounts: Vec<OwnedFd>,
+    /// Their tmpfs, if a directory of it stays on a writable mount.
+    memory: Option<OwnedFd>,
+}
 
 impl Unsealed {
     pub(super) fn seal(self) -> Result<(), SetupError> {
-        let mut mounts = self.0.iter();
+        let full = self.memory.iter().try_for_each(chownable::forbid_new_files);
+        full.context(|| "cannot close the project's directories to new files")?;
+        let mut mounts = self.mounts.iter();
         let sealed = mounts.try_for_each(|mount| sys::make_read_only(mount.as_fd()));
         sealed.context(|| "cannot make the project's files read-only")
     }
@@ -41,14 +50,15 @@ pub(super) fn mount(
     spec: &ContainerSpec,
     users: &Users<'_>,
 ) -> Result<Unsealed, SetupError> {
-    let mut mounted = Vec::new();
+    let mut unsealed = Unsealed::default();
     if spec.trees.is_empty() && spec.user_directories.is_empty() {
-        return Ok(Unsealed(mounted));
+        return Ok(unsealed);
     }
     // The name may be in an `/etc/passwd` that is yet to be mounted. If it is not, the start fails later.
     let user = super::user::resolve_in(root, &spec.user);
     let (uid, gid) = user.map_or((0, 0), |user| (user.uid, user.gid));
-    let owner = (Uid::from_raw(users.uid(uid)), Gid::from_raw(users.gid(gid)));
+    let ids = |(uid, gid)| (Uid::from_raw(users.uid(uid)), Gid::from_raw(users.gid(gid)));
+    let owner = ids((uid, gid));
     for path in &spec.user_directories {
         let directory = root.target(path, Kind::Directory)?;
         if uid != 0 {
@@ -57,21 +67,52 @@ pub(super) fn mount(
         }
     }
     let entries = spec.trees.iter().flat_map(|tree| &tree.entries);
-    let lengths = entries.map(|entry| entry.data.len());
-    let memory = memory_for(lengths.chain([0; MOUNT_POINTS]))
-        .context(|| "cannot store the project's files in memory")?;
-    let mut trees = Vec::from_iter(spec.trees.iter().enumerate());
+    let lengths = entries
+        .map(|entry| entry.data.len())
+        .chain([0; MOUNT_POINTS]);
+    let store = || -> rustix::io::Result<_> {
+        let memory = memory_for(lengths.clone())?;
+        let lower = chownable::lower(&memory)?;
+        Ok((memory, lower))
+    };
+    let (memory, lower) = store().context(|| "cannot store the project's files in memory")?;
+    let mut trees = Vec::from_iter(
+        spec.trees
+            .iter()
+            .enumerate()
+            .map(|it| (it.0.to_string(), it.1)),
+    );
     trees.sort_by_key(|(_, tree)| tree.target.components().count());
+    for (name, tree) in &trees {
+        let is_public = tree.entries.iter().all(|it| it.mode & 0o004 != 0);
+        let own = tree.owner.filter(|it| uid == 0 || it.0 == uid || is_public);
+        let owner = own.map_or(owner, ids);
+        write(&lower, Path::new(name), tree, owner)
+            .context(|| format!("cannot store {} in memory", tree.target.display()))?;
+    }
+    let mut has_open_directory = false;
     staged(dev, &memory, || {
-        for (number, tree) in trees {
-            let name = number.to_string();
-            write(&memory, Path::new(&name), tree, owner)
-                .context(|| format!("cannot store {} in memory", tree.target.display()))?;
-            mounted.push(cover(root, spec, &memory, &name, tree)?);
+        // Where the kernel cannot do that, a tree is read-only.
+        let is_needed = spec.trees.iter().any(|it| it.accepts_chown);
+        let overlay = is_needed
+            .then(|| Overlay::mount(&memory, lengths).ok())
+            .flatten();
+        for (name, tree) in &trees {
+            let overlay = overlay.as_ref().filter(|_| tree.accepts_chown);
+            let parts = overlay.and_then(|it| it.mounts(&lower, name, tree).ok());
+            let is_read_only = parts.is_none();
+            let mount = cover(root, spec, &lower, name, tree, parts.unwrap_or_default())?;
+            let is_directory = tree
+                .entries
+                .first()
+                .is_some_and(|it| it.kind == EntryKind::Directory);
+            has_open_directory |= is_directory && !is_read_only;
+            unsealed.mounts.extend(is_read_only.then_some(mount));
         }
         Ok(())
     })?;
-    Ok(Unsealed(mounted))
+    unsealed.memory = has_open_directory.then_some(memory);
+    Ok(unsealed)
 }
 
 fn take_from_root(
@@ -129,13 +170,14 @@ fn kind_of(file: &OwnedFd) -> rustix::io::Result<Kind> {
     })
 }
 
-/// Mounts the tree. The container's mounts below its target are mounted again, on top of it.
+/// Mounts the tree, from `parts` if there is one for each entry. The container's mounts below its target are mounted again, on top of it.
 fn cover(
     root: &Root,
     spec: &ContainerSpec,
     memory: &OwnedFd,
     name: &str,
     tree: &InjectedTree,
+    parts: Vec<OwnedFd>,
 ) -> Result<OwnedFd, SetupError> {
     let failed = || {
         format!(
@@ -165,8 +207,21 @@ fn cover(
     };
     let kept: rustix::io::Result<Vec<_>> = inner.into_iter().map(keep).collect();
     let kept = kept.context(failed)?;
-    let mount = clone_mount(source.as_fd(), false).context(failed)?;
+    let mut parts = tree.entries.iter().zip(parts);
+    let mount = match parts.next() {
+        Some((_, mount)) => mount,
+        None => clone_mount(source.as_fd(), false).context(failed)?,
+    };
     attach(mount.as_fd(), target.as_fd()).context(failed)?;
+    for (entry, part) in parts {
+        let at = rooted::open(
+            &mount,
+            &entry.path,
+            OFlags::PATH | OFlags::NOFOLLOW,
+            Links::Refused,
+        );
+        attach(part.as_fd(), at.context(failed)?.as_fd()).context(failed)?;
+    }
     for (path, kind, inner) in kept {
         let mount_point = root.target(path, kind)?;
         check_target(root, mount_point.as_fd())?;

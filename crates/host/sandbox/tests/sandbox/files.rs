@@ -182,6 +182,7 @@ async fn a_tree_is_the_user_s_and_read_only_but_reaches_nothing_of_the_kernel() 
             entry("link", EntryKind::Link, "/proc/irq"),
             last,
         ],
+        ..InjectedTree::default()
     };
     let tmpfs = |target: &str| Mount::Tmpfs {
         target: target.into(),
@@ -215,4 +216,43 @@ async fn a_tree_is_the_user_s_and_read_only_but_reaches_nothing_of_the_kernel() 
     (spec.user, spec.user_directories) = ("1000".into(), vec!["/proc/1/attr".into()]);
     let error = host.start_error(&spec).await.to_string();
     assert!(error.starts_with("cannot give /proc/1/attr"), "{error}");
+}
+
+#[tokio::test]
+async fn a_tree_may_accept_chown_and_chmod_but_never_a_write() {
+    let entry = |path: &str, kind, data: &str| TreeEntry {
+        path: path.into(),
+        kind,
+        mode: 0o700,
+        data: data.into(),
+    };
+    let tree = |target: &str, owner, entries| InjectedTree {
+        target: target.into(),
+        entries,
+        accepts_chown: true,
+        owner,
+    };
+    let mut host = Host::new().await;
+    let mut spec = host.shell(
+        "set -e; stat -c %u:%g /data/run; chown -R 7:8 /data /conf; /data/run; chmod -R 777 /data /conf
+        for change in 'echo x >/data/run' 'echo x >>/data/run' ': >/conf/d/a' 'echo x >/conf/empty' 'echo x >/conf/new' \
+            'rm /conf/d/a' 'rm /conf/link' 'mv /conf/d /conf/e' 'mkdir /conf/f' 'sed -i s/one/two/ /conf/d/a'; do
+            if sh -c \"$change\" 2>/dev/null; then echo \"$change\"; fi
+        done
+        stat -c '%a %u:%g' /data/run /conf/d /conf/d/a; /data/run; cat /conf/link /conf/empty",
+    );
+    let script = entry("", EntryKind::File, "#!/bin/sh\necho ran\n");
+    let directory = vec![
+        entry("", EntryKind::Directory, ""),
+        entry("d", EntryKind::Directory, ""),
+        entry("d/a", EntryKind::File, "one\n"),
+        entry("empty", EntryKind::File, ""),
+        entry("link", EntryKind::Link, "d/a"),
+    ];
+    spec.trees = vec![
+        tree("/data/run", Some((5, 6)), vec![script]),
+        tree("/conf", None, directory),
+    ];
+    let printed = host.output(&spec).await;
+    assert_eq!(printed, "5:6\nran\n777 7:8\n777 7:8\n777 7:8\nran\none\n");
 }
