@@ -46,6 +46,7 @@ mod places;
 mod postgres;
 mod predictions;
 mod protect;
+mod protect_keys;
 mod recovery;
 mod registry_credentials;
 mod released;

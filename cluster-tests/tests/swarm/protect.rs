@@ -69,9 +69,9 @@ fn an_unchanged_file_deploys_from_a_checkout_and_survives_its_host() -> Result<(
     story.step("files arrive with their modes, and data stays behind", || {
         let first = format!("{deploy} --protect --https web=shop.example.com:8000 --atomic shop");
         says(&first, "volume shop_dir.data")?;
-        let web = "cat /www/link /www/private/key; stat -c %a /www/private/key /www/empty; echo $FORMAT; ! touch /www/new /run.sh";
+        let web = "cat /www/link /www/private/key; stat -c %a /www/private/key /www/empty; echo $FORMAT; ! touch /www/new && ! (echo >/run.sh)";
         says(&format!("starling service exec shop_web sh -c '{web}'"), "first\nhunter2\n600\n644\n{{ .Name }}")?;
-        let db = "test ! -e /data/rows && cat /data/conf/db.ini && touch /data/conf/new && ! touch /data/conf/db.ini";
+        let db = "test ! -e /data/rows && cat /data/conf/db.ini && touch /data/conf/new && ! (echo >/data/conf/db.ini)";
         says(&format!("starling service exec shop_db sh -c '{db}'"), "setting")?;
         sh("starling service exec shop_web sh -c 'echo photo >/www/uploads/a'")?;
         says("starling service exec shop_db cat /data/uploads/a", "photo")?;

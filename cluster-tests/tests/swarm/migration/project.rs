@@ -449,6 +449,12 @@ impl Shop {
             &self.query("starling service exec shop_db", ROWS)?,
             &["4000|"],
         )?;
+        let name = self.docker("docker inspect -f '{{.Config.Hostname}}' shop-db-1")?;
+        let now = sh(
+            self.m1(),
+            "starling service exec shop_db sh -c 'echo $HOSTNAME'",
+        )?;
+        ensure!(name.trim() == now.trim(), "{name} is now {now}");
         let read = "starling service exec shop_web cat /uploads/second /app/cache/session";
         has_all(&sh(self.m1(), read)?, &["new\nkept"])
     }

@@ -79,7 +79,12 @@ pub fn convert(
 
 /// A service's name in the swarm, which cannot have dots. Its key still resolves, as an alias.
 pub fn full_name(project: &Project, service: &str) -> String {
-    format!("{}_{}", project.name, service.replace('.', "-"))
+    service_name(&project.name, service)
+}
+
+/// The same, from the name of the stack.
+pub fn service_name(stack: &str, service: &str) -> String {
+    format!("{stack}_{}", service.replace('.', "-"))
 }
 
 fn labelled(project: &Project, mut labels: Texts) -> Texts {

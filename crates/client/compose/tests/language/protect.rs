@@ -1,6 +1,7 @@
 //! `--protect` and `--https`.
 
 mod hosts;
+mod keys;
 mod later_data;
 mod later_settings;
 mod swarm;
@@ -279,7 +280,7 @@ fn what_cannot_be_protected_or_cannot_work_is_refused_with_a_cure() {
             "put the command into the entrypoint",
         ),
         (
-            "networks: {default: {ipv4_address: 10.0.0.2}}, dns: 10.0.0.2",
+            "networks: {default: {ipv4_address: 10.0.0.2}}, command: ping 10.0.0.2",
             "write the name db there",
         ),
     ] {

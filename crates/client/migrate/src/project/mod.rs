@@ -200,6 +200,7 @@ impl<'a> Run<'a> {
             };
             self.session.console.line(format!("{object}: {action}"))?;
         }
+        self.record_host_names().await?;
         self.old.confirm_no_writer(data, &starts).await
     }
 }

@@ -3,12 +3,32 @@
 use super::layout::{Data, Origin, is_up, is_within, name_of, service_of};
 use super::{Run, files, size};
 use crate::report::Level;
+use api_types::container::{Container, Summary};
 use api_types::volume::VolumeList;
 use client::{Error, Result};
 use std::collections::BTreeSet;
 
 /// The bytes in a container's own layer from which they are named. Most have a few caches and temporary files.
 const NOTABLE_LAYER_BYTES: i64 = 1 << 20;
+
+/// The ports that have one address although they ask for none, as with the daemon's option `ip`, which no Compose file shows.
+pub(super) fn bound_by_default<'a>(
+    container: &'a Summary,
+    details: &Container,
+) -> Vec<(u16, &'a str)> {
+    let asked = details
+        .host_config
+        .iter()
+        .flat_map(|it| &it.port_bindings)
+        .flatten();
+    let asked =
+        Vec::from_iter(asked.filter(|it| it.1.iter().flatten().all(|it| it.host_ip.is_empty())));
+    let bound = container.ports.iter().filter(|port| {
+        let key = format!("{}/{}", port.private_port, port.kind);
+        !matches!(port.ip.as_str(), "" | "0.0.0.0" | "::") && asked.iter().any(|it| *it.0 == key)
+    });
+    bound.map(|it| (it.private_port, it.ip.as_str())).collect()
+}
 
 impl Run<'_> {
     pub(super) async fn survey(&mut self) -> Result<Vec<Data>> {
@@ -73,6 +93,11 @@ impl Run<'_> {
                 self.report.add(Level::Note, &format!("service {}", service_of(container)), format!(
                     "{} that it has written outside of its mounts are not copied; to list them, run on {host}: {program} diff {name}",
                     size(bytes.unsigned_abs())
+                ));
+            }
+            for (port, address) in bound_by_default(container, &details) {
+                self.report.add(Level::Step, &format!("service {}", service_of(container)), format!(
+                    "its port {port} is published only at {address}, by a default of {host} or of its network: to keep it private, write that address in `ports`"
                 ));
             }
             if (details.host_config).is_some_and(|it| it.restart_policy.name == "always") {

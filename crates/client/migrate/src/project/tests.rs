@@ -360,3 +360,20 @@ fn the_printed_deploy_reads_the_files_that_compose_has_read() {
         assert_eq!(super::files::deploy_flags(&shop([web])), flags);
     }
 }
+
+#[test]
+fn a_port_that_only_the_old_daemon_keeps_private_is_named() {
+    let port = |ip, number| serde_json::json!({"IP": ip, "PrivatePort": number, "Type": "tcp"});
+    let ports = [
+        port("127.0.0.1", 1),
+        port("127.0.0.1", 2),
+        port("0.0.0.0", 3),
+    ];
+    let asked =
+        serde_json::json!({"1/tcp": [{}], "2/tcp": [{"HostIp": "127.0.0.1"}], "3/tcp": [{}]});
+    let container = serde_json::from_value(serde_json::json!({"Ports": ports})).unwrap();
+    let details = serde_json::json!({"HostConfig": {"PortBindings": asked}});
+    let details = serde_json::from_value(details).unwrap();
+    let found = super::survey::bound_by_default(&container, &details);
+    assert_eq!(found, [(1, "127.0.0.1")]);
+}

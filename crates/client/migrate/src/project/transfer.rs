@@ -4,7 +4,7 @@
 //! its copy is verified, and without it that run replaces nothing.
 
 use super::Run;
-use super::layout::Data;
+use super::layout::{Data, service_of};
 use super::old::Starts;
 use crate::copy::stream::{Reader, Relay, collect, contents, hash};
 use crate::decide::archive::Contents;
@@ -16,6 +16,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use client::{Error, Result, escape};
 use futures_util::{StreamExt, TryStreamExt, stream};
+use notation::mounts::{MIGRATED_HOST_NAME, migration_record};
 use std::io;
 use tokio::sync::mpsc;
 use tokio_util::io::{ReaderStream, StreamReader};
@@ -24,8 +25,6 @@ use tokio_util::io::{ReaderStream, StreamReader};
 const CHUNK_BYTES: usize = 256 << 10;
 /// The chunks that wait for the checksum, which lets it work while others are sent.
 const QUEUED_CHUNKS: usize = 16;
-/// The characters of a project's name in that of its config, which has at most 64.
-const NAME_LENGTH: usize = 55;
 
 /// Returns two readers of the same bytes. The second ends when the first is dropped.
 fn duplicate(reader: Reader) -> (Reader, Reader) {
@@ -47,7 +46,7 @@ fn duplicate(reader: Reader) -> (Reader, Reader) {
 
 impl Run<'_> {
     fn record_name(&self) -> String {
-        format!("{:.NAME_LENGTH$}.migrated", self.old.project.name)
+        migration_record(&self.old.project.name)
     }
 
     /// The checksum of the last copy that an earlier run has verified.
@@ -62,10 +61,15 @@ impl Run<'_> {
         let path = format!("/configs/{}", escape(&name));
         match client.get::<Config>(&path, &[]).await {
             Err(error) if error.is_not_found() => {
-                let text = "Its labels are the checksums of the volumes that were migrated.\n";
+                let text = "Its labels are the checksums of the volumes that were migrated, and the host names of their containers.\n";
                 let spec = ConfigSpec {
                     name,
-                    labels: [(volume.to_owned(), checksum)].into(),
+                    // The stack's deployers need the host names.
+                    labels: [
+                        (volume.to_owned(), checksum),
+                        ("starling.shared-with".into(), self.old.project.name.clone()),
+                    ]
+                    .into(),
                     data: BASE64_STANDARD.encode(text),
                     templating: None,
                 };
@@ -78,6 +82,31 @@ impl Run<'_> {
                 spec.labels.insert(volume.to_owned(), checksum);
                 let (path, version) = (format!("{path}/update"), version.index.to_string());
                 (client.post(&path, &[("version", &version)], Some(&spec))).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the host name of each service's only container that may have stored data under it. The deploy keeps it.
+    pub(super) async fn record_host_names(&self) -> Result<()> {
+        let project = &self.old.project;
+        for container in &project.containers {
+            let service = service_of(container);
+            let replicas = project
+                .containers
+                .iter()
+                .filter(|it| service_of(it) == service);
+            if replicas.count() > 1 || !container.mounts.iter().any(|it| it.rw) {
+                continue;
+            }
+            let details = self.old.inspect(&container.id, false).await?;
+            let name = details.and_then(|it| it.config).map(|it| it.hostname);
+            let service = compose::stack::service_name(&project.name, service);
+            let key = format!("{MIGRATED_HOST_NAME}{service}");
+            if let Some(name) =
+                name.filter(|it| !it.is_empty() && self.copied(&key) != Some(it.as_str()))
+            {
+                self.record(&key, name).await?;
             }
         }
         Ok(())

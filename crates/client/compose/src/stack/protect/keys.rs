@@ -1,17 +1,21 @@
 //! The keys that mean something else in a swarm than under Compose.
 
-use api_types::service::ServiceSpec;
+use api_types::service::{ReplicatedService, ServiceMode, ServiceSpec};
 use api_types::task::RestartPolicy;
+use notation::mounts::{ARCHIVE_MODE, WRITABLE_UPLOADS_LABEL};
 
-use super::{Work, container, is_job, key_of};
+use super::{Work, addresses, container, host_names, is_job, key_of, mounts, ports};
 use crate::stack::Stack;
 
 /// The fields that a swarm's templates have. A text with one of them was written for a swarm.
 const TEMPLATE_FIELDS: [&str; 3] = [".Service.", ".Task.", ".Node."];
 
 pub(super) fn adapt(work: &mut Work<'_>, stack: &mut Stack) {
+    addresses::check_file(work, stack);
     for spec in &mut stack.services {
         refuse(work, spec);
+        ports::keep_private(work, spec);
+        keep_mode(work, spec);
         // Compose does not restart it at all. After a success it is done, but a failure must not end a site.
         if !is_job(spec) {
             (spec.task_template.restart_policy).get_or_insert(RestartPolicy {
@@ -29,6 +33,81 @@ pub(super) fn adapt(work: &mut Work<'_>, stack: &mut Stack) {
         let options = &mut network.request.options;
         options.retain(|key, _| !key.starts_with("com.docker.network.bridge."));
     }
+}
+
+/// Adds the labels that only newer nodes know, once the mounts are decided. Labels replace no task.
+pub(super) fn label(work: &Work<'_>, stack: &mut Stack) {
+    let Some(known) = &work.facts.swarm.host_names else {
+        return;
+    };
+    host_names::label(work, stack, known);
+    for spec in &mut stack.services {
+        let files = container(spec)
+            .secrets
+            .iter()
+            .flat_map(|it| it.file.clone());
+        let mut targets =
+            Vec::from_iter(files.filter(|it| it.mode == ARCHIVE_MODE).map(|it| it.name));
+        if targets.is_empty() {
+            continue;
+        }
+        let written = &work.project.services[key_of(work.project, spec)].volumes;
+        let is_at =
+            |one: &str, other: &str| crate::paths::join("/", one) == crate::paths::join("/", other);
+        targets.retain(|target| {
+            (written.iter()).any(|it| is_at(&it.target, target) && !it.read_only)
+                && !mounts(spec).iter().any(|it| is_at(&it.target, target))
+        });
+        targets.sort();
+        let targets = serde_json::json!(targets).to_string();
+        spec.labels.insert(WRITABLE_UPLOADS_LABEL.into(), targets);
+    }
+}
+
+/// A service becomes a job when another waits for it to complete, but a swarm cannot change a mode. A service that is not
+/// restarted completes just as well, so one that is deployed keeps its mode when such a dependency comes or goes.
+fn keep_mode(work: &Work<'_>, spec: &mut ServiceSpec) {
+    let service = &work.project.services[key_of(work.project, spec)];
+    let Some(old) = work.deployed(spec).map(|it| &it.mode) else {
+        return;
+    };
+    if !matches!(service.deploy.mode.as_str(), "" | "replicated") || spec.schedule().is_some() {
+        return;
+    }
+    let policy = &mut spec.task_template.restart_policy;
+    let ends = policy.as_ref().is_none_or(|it| it.condition != "any");
+    let count = Some(service.replicas());
+    if old.replicated.is_some() && spec.mode.replicated_job.is_some() {
+        if let Some(policy) = policy.as_mut().filter(|_| !ends) {
+            // As in a job.
+            policy.condition = "on-failure".into();
+        }
+        spec.mode = ServiceMode {
+            replicated: Some(ReplicatedService { replicas: count }),
+            ..ServiceMode::default()
+        };
+    } else if old.replicated_job.is_some()
+        && spec.mode.replicated.is_some()
+        && service.deploy.mode.is_empty()
+        && ends
+    {
+        let was = work.deployed(spec).filter(|it| it.schedule().is_none());
+        let Some(was) = was.filter(|it| runs_the_same(it, spec)) else {
+            return;
+        };
+        (spec.mode, spec.update_config, spec.rollback_config) = (old.clone(), None, None);
+        let policy = &mut spec.task_template.restart_policy;
+        *policy = policy.take().or(was.task_template.restart_policy.clone());
+    }
+}
+
+/// Whether a job that nobody waits for any more is still a job: with another command, it may have become a server.
+fn runs_the_same(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let [old, new] = [old, new].map(|it| {
+        let container = it.task_template.container_spec.as_ref();
+        container.map(|it| (&it.command, &it.args))
+    });
+    old == new
 }
 
 /// Refuses what a stack ignores although the application depends on it.
@@ -54,34 +133,4 @@ fn refuse(work: &mut Work<'_>, spec: &ServiceSpec) {
         let why = "tasks have no hooks: put the command into the entrypoint, or into a service that depends on this one";
         work.refuse(spec, "post_start", why.into());
     }
-    for (network, attachment) in &service.networks {
-        let addresses = [&attachment.ipv4_address, &attachment.ipv6_address];
-        for address in addresses.into_iter().filter(|it| !it.is_empty()) {
-            if let Some((user, _)) = project.services.iter().find(|it| names(it.1, address)) {
-                let why = format!(
-                    "tasks get no fixed address, but service {user} names {address}: write the name {key} there, and remove both"
-                );
-                work.refuse(spec, &format!("networks.{network}"), why);
-            }
-        }
-    }
-}
-
-/// Whether the settings of a service have an IP address.
-fn names(service: &crate::Service, address: &str) -> bool {
-    let variables = crate::containers::variables(&service.environment);
-    let words = [&service.command, &service.entrypoint]
-        .into_iter()
-        .flatten()
-        .flatten();
-    let hosts = service.extra_hosts.iter().map(|it| &it.address);
-    let mut texts = variables
-        .iter()
-        .chain(words)
-        .chain(hosts)
-        .chain(&service.dns);
-    texts.any(|text| {
-        let mut rests = text.split(address).skip(1);
-        rests.any(|rest| !rest.starts_with(|it: char| it.is_ascii_hexdigit()))
-    })
 }

@@ -4,9 +4,11 @@
 //! rest, so a rollback returns both. `losses` compares them with what the next deploy has. Whether a directory is data or
 //! settings follows from the volumes that exist before it follows from the client's files, which differ between clients.
 
+mod addresses;
 mod binds;
 mod files;
 mod git;
+mod host_names;
 mod hosts;
 mod https;
 mod keys;
@@ -14,6 +16,7 @@ mod losses;
 mod names;
 mod options;
 pub(super) mod places;
+mod ports;
 mod record;
 mod standbys;
 mod variables;
@@ -140,6 +143,7 @@ pub fn apply(
     binds::convert(&mut work, stack, checkout);
     volumes::name_anonymous(&mut work, stack);
     hosts::place(&mut work, stack);
+    keys::label(&work, stack);
     standbys::label(&mut work, stack);
     hosts::summarize(&mut work, stack);
     options.remember(stack);

@@ -41,7 +41,7 @@ pub(super) fn files_secret(stack: &str, path: &str) -> String {
 }
 
 /// FNV-1a, because its result never changes.
-fn hash(path: &str) -> u64 {
+pub(super) fn hash(path: &str) -> u64 {
     let hash = (path.bytes()).fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
     });

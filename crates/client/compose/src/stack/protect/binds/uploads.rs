@@ -339,6 +339,7 @@ impl Binds<'_, '_> {
         };
         packed.mounts = if is_whole { 1 } else { packed.files };
         if !found.entries.is_empty() || packed.has_kept {
+            crate::stack::protect::addresses::check_upload(self.work, &place.shown, &found.entries);
             let (data, bytes) = self.checkout.pack(&found.entries)?;
             if data.len() >= MAX_PACKED_BYTES || bytes > MAX_ARCHIVE_BYTES {
                 return Err(files::too_large());
