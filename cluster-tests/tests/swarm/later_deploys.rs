@@ -16,14 +16,14 @@ services:
     stop_signal: SIGKILL
     deploy: {update_config: {monitor: 200ms}}
     environment: ["KEY=${KEY:?}"]
-    volumes: ["./conf:/conf:ro", "./wiki:/wiki", "app:/app"]
+    volumes: ["./conf:/conf:ro", "./wiki:/wiki", "./data:/data", "app:/app"]
 volumes: {app: {}, uploads: {}, cache: {}}
 "#;
 
 const CHECKOUT: &str = r"export GIT_AUTHOR_NAME=a GIT_AUTHOR_EMAIL=a@a GIT_COMMITTER_NAME=a GIT_COMMITTER_EMAIL=a@a
-    mkdir -p laptop/conf laptop/wiki; mv compose.yaml laptop; cd laptop
+    mkdir -p laptop/conf laptop/wiki laptop/data; mv compose.yaml laptop; cd laptop
     echo 1 >conf/site.ini; echo secret >conf/key; echo KEY=hunter2 >.env; printf '.env\nkey\nwiki\n' >.gitignore
-    echo page >wiki/page; git -C wiki init -q; git -C wiki add .
+    : >data/acme.json; echo page >wiki/page; git -C wiki init -q; git -C wiki add .
     git init -q; git add .; git commit -qm first; git clone -q . ../clone";
 
 #[test]
@@ -44,7 +44,7 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
             let first = format!("cd laptop; GIT_DIR=/nowhere {deploy} --protect");
             has(&refusal(&first)?, "Git ignores ./conf/key")?;
             reader.sh(&format!("{first} --upload conf/key"))?;
-            exec("echo edited >/wiki/page")?;
+            exec("echo edited >/wiki/page && test -f /data/acme.json && echo certificate >/data/acme.json")?;
             let dubious = format!("cd laptop; chown 1234 .; {deploy}");
             has(&refusal(&dubious)?, "dubious ownership")
         },
@@ -56,8 +56,8 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
         let kept = format!("cd clone; {deploy} --keep .env --keep conf");
         has(&reader.sh(&kept)?, "Files: ./conf/site.ini (changed)")?;
         has(
-            &exec("cat /conf/site.ini /conf/key; echo $KEY")?,
-            "2\nsecret\nhunter2",
+            &exec("cat /conf/site.ini /conf/key /data/acme.json; echo $KEY")?,
+            "2\nsecret\ncertificate\nhunter2",
         )?;
         has(&reader.sh(&kept)?, "Service shop_web is up to date")?;
         let history = reader.sh("starling stack history --format json shop")?;

@@ -54,7 +54,7 @@ fn content(tree: &InjectedTree) -> Option<&[u8]> {
     let first = tree
         .entries
         .first()
-        .filter(|it| it.kind == EntryKind::File)?;
+        .filter(|it| it.kind == EntryKind::File && tree.writable_file().is_none())?;
     Some(&first.data)
 }
 

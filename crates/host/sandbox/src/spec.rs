@@ -426,6 +426,17 @@ pub struct InjectedTree {
     pub owner: Option<(u32, u32)>,
 }
 
+impl InjectedTree {
+    /// The permissions, if it is an empty file that is only created, and not mounted.
+    pub fn writable_file(&self) -> Option<u32> {
+        let first = self
+            .entries
+            .first()
+            .filter(|it| it.kind == EntryKind::File)?;
+        (first.mode & notation::mounts::WRITABLE_FILE != 0).then_some(first.mode & 0o777)
+    }
+}
+
 /// A part of an [`InjectedTree`].
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TreeEntry {

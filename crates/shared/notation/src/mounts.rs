@@ -34,8 +34,11 @@ pub const MAX_RECORD_BYTES: usize = 256 << 10;
 pub const ARCHIVE_MODE: u32 = 1 << 19;
 /// The first part of each path in such an archive.
 pub const ARCHIVE_ROOT: &str = "root";
-/// The sticky bit alone. No other entry has more than the permission bits.
+/// The sticky bit alone.
 pub const WRITABLE_DIRECTORY: u32 = 0o1000;
+/// The same bit, beside the permissions of an empty file that is only created, if it is missing. 0.6.0 mounts such a file.
+/// No other entry has more than the permission bits.
+pub const WRITABLE_FILE: u32 = 0o1000;
 /// The bytes of such an archive without compression. Each task keeps its files in memory.
 pub const MAX_ARCHIVE_BYTES: usize = 8 << 20;
 /// The same for all archives of a task. They pass through one request to the supervisor.

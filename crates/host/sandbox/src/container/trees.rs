@@ -82,6 +82,9 @@ pub(super) fn mount(
             .enumerate()
             .map(|it| (it.0.to_string(), it.1)),
     );
+    for (_, tree) in trees.extract_if(.., |it| it.1.writable_file().is_some()) {
+        create_if_missing(root, tree, owner)?;
+    }
     trees.sort_by_key(|(_, tree)| tree.target.components().count());
     for (name, tree) in &trees {
         let is_public = tree.entries.iter().all(|it| it.mode & 0o004 != 0);
@@ -113,6 +116,26 @@ pub(super) fn mount(
     })?;
     unsealed.memory = has_open_directory.then_some(memory);
     Ok(unsealed)
+}
+
+fn create_if_missing(
+    root: &Root,
+    tree: &InjectedTree,
+    (uid, gid): (Uid, Gid),
+) -> Result<(), SetupError> {
+    let (path, mode) = (&tree.target, tree.writable_file().unwrap_or_default());
+    let failed = || format!("cannot create {} in the container", path.display());
+    let (parent, name) = (path.parent().zip(path.file_name()))
+        .ok_or(Errno::INVAL)
+        .context(failed)?;
+    let parent = root.target(parent, Kind::Directory)?;
+    let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    let file = match rustix::fs::openat(&parent, name, flags, Mode::from_raw_mode(mode)) {
+        Err(Errno::EXIST) => return Ok(()),
+        file => file.context(failed)?,
+    };
+    rustix::fs::fchown(&file, Some(uid), Some(gid)).context(failed)?;
+    rustix::fs::fchmod(&file, Mode::from_raw_mode(mode)).context(failed)
 }
 
 fn take_from_root(

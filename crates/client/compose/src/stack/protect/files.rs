@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use notation::mounts::{
-    MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_ARCHIVE_MOUNTS, WRITABLE_DIRECTORY,
+    MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_ARCHIVE_MOUNTS, WRITABLE_DIRECTORY, WRITABLE_FILE,
 };
 
 use super::git::Repository;
@@ -157,7 +157,7 @@ impl Source<'_> {
             .into_iter()
             .find(|it| mode == it & !self.umask)
         {
-            _ if self.tracked.is_some() && !self.is_tracked(path) => mode,
+            _ if mode > 0o777 || (self.tracked.is_some() && !self.is_tracked(path)) => mode,
             Some(all) => all & !0o022,
             None => mode & !0o022,
         }
@@ -262,6 +262,16 @@ impl Source<'_> {
             match self.stat(path.trim_end_matches('/'))? {
                 Some((FileKind::File, _)) if is_placeholder(path) => {}
                 Some((FileKind::Directory, _)) if path.ends_with('/') && self.tracked.is_none() => {
+                }
+                Some((FileKind::File, mode))
+                    if (self.is_tracked(path) || self.uploaded.contains(path))
+                        && self.content(path, 1)?.is_empty() =>
+                {
+                    wanted.insert(
+                        &path[..],
+                        (FileKind::File, self.mode(path, mode) | WRITABLE_FILE),
+                    );
+                    taken.insert(path.clone());
                 }
                 Some((FileKind::File, mode)) if is_decided() || !self.is_data(path)? => {
                     wanted.insert(&path[..], (FileKind::File, mode));

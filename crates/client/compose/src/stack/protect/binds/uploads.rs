@@ -10,6 +10,7 @@ use api_types::task::{FileTarget, SecretReference};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use notation::mounts::{
     ARCHIVE_MODE, KEPT_FILES_LABEL, MAX_ARCHIVE_BYTES, MAX_PACKED_BYTES, WRITABLE_DIRECTORY,
+    WRITABLE_FILE,
 };
 use sha2::{Digest, Sha256};
 
@@ -152,7 +153,8 @@ impl Binds<'_, '_> {
             );
             self.work.warn(spec, "volumes", why);
         }
-        let files = found.entries.iter().filter(|it| it.kind == FileKind::File);
+        let is_mounted = |it: &&Entry| it.kind == FileKind::File && it.mode & WRITABLE_FILE == 0;
+        let files = found.entries.iter().filter(is_mounted);
         if bind.read_only && files.clone().next().is_some() {
             return Err(format!(
                 "Git's files cannot be mounted into a read-only volume: remove `ro`, or add `--upload {word}` if no service writes there"

@@ -6,6 +6,7 @@ use api_types::service::Service;
 use api_types::stack_record::{
     RecordedFile, RecordedUpload, RecordedVariable, StackRecord, TRACKED,
 };
+use notation::mounts::WRITABLE_FILE;
 
 use super::{Loss, listed};
 use crate::paths::join;
@@ -50,9 +51,13 @@ pub(in crate::stack::protect) fn lacking(
     let mut all = BTreeMap::new();
     // An empty directory that is uploaded whole may always have been empty.
     let may_be_empty = !is_gone && !found.entries.is_empty();
-    for RecordedFile { path, origin, .. } in before.into_iter().flat_map(|it| &it.files) {
+    for RecordedFile {
+        path, origin, mode, ..
+    } in before.into_iter().flat_map(|it| &it.files)
+    {
         let whole = inside(&source.path, path);
         if !path.ends_with('/')
+            && mode & WRITABLE_FILE == 0
             && source.stat(path)?.is_none()
             && (is_gone || !was_deleted(source.checkout, &whole, origin))
         {
