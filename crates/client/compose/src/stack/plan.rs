@@ -118,8 +118,8 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
         }
     }
     plan.orphans.sort();
-    if !prunes {
-        writers::ensure_none_joins(stack, found, &plan.orphans)?;
+    if !prunes && let Some(loss) = writers::joining(stack, &found.services).first() {
+        return Err(Error::new(loss.to_string()));
     }
     for wanted in &stack.services {
         let name = &wanted.name;

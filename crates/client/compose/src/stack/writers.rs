@@ -11,8 +11,9 @@ use notation::mounts::{
 };
 use notation::writers::{Program, WRITES_WITH_LABEL, lists};
 
-use super::{Found, Stack};
-use crate::{Error, Project};
+use super::Stack;
+use super::protect::Loss;
+use crate::Project;
 
 /// The sources of the named volumes that a service writes to for as long as it exists, and whether it protects each.
 fn written(spec: &ServiceSpec) -> BTreeMap<&String, bool> {
@@ -87,25 +88,30 @@ pub(super) fn with_twins(stack: &Stack, spec: &ServiceSpec) -> ServiceSpec {
     labelled
 }
 
-/// Fails if a service would begin to write to a protected volume of one of the `orphans`, which stay.
-pub(super) fn ensure_none_joins(
-    stack: &Stack,
-    found: &Found,
-    orphans: &[String],
-) -> Result<(), Error> {
-    for orphan in orphans.iter().filter_map(|it| found.service(it)) {
+/// The services that would begin to write to a protected volume of a `deployed` one that has left the files, and stays.
+pub(super) fn joining(stack: &Stack, deployed: &[Service]) -> Vec<Loss> {
+    let deployed = || deployed.iter().map(|it| &it.spec);
+    let is_wanted = |name: &String| {
+        stack.disabled.contains(name) || stack.services.iter().any(|it| it.name == *name)
+    };
+    let mut all = Vec::new();
+    for orphan in deployed().filter(|it| !is_wanted(&it.name)) {
         for spec in &stack.services {
-            let had = found.service(&spec.name).map(|it| written(&it.spec));
+            let had = deployed().find(|it| it.name == spec.name).map(written);
             let is_new = |name: &&String| had.as_ref().is_none_or(|it| !it.contains_key(*name));
-            if let Some(volume) = shared(spec, &orphan.spec).into_iter().find(is_new) {
-                let (new, old) = (&spec.name, &orphan.spec.name);
-                return Err(Error::new(format!(
-                    "{new} would be a second writer of the protected volume {volume}, beside {old}, which has left the files: add --prune, which removes {old}. If both may write at once, give {new} the label {WRITES_WITH_LABEL}={old}"
-                )));
+            if let Some(volume) = shared(spec, orphan).into_iter().find(is_new) {
+                let (new, old) = (&spec.name, &orphan.name);
+                all.push(Loss::new(
+                    format!("{new} would be a second writer of the protected volume {volume}, beside {old}, which has left the files"),
+                    vec![
+                        format!("add `--prune`, which removes {old}"),
+                        format!("give {new} the label {WRITES_WITH_LABEL}={old}, if both may write at once"),
+                    ],
+                ));
             }
         }
     }
-    Ok(())
+    all
 }
 
 /// The volumes of the files that the stack begins to mount under a name that is not derived from its own, by their keys.

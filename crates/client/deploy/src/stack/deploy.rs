@@ -195,7 +195,7 @@ async fn prepare(
         session,
         project,
         &mut own,
-        (&args.protect, &options),
+        (args, &options),
         &deployed,
         &built,
     )

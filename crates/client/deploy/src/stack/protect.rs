@@ -196,13 +196,14 @@ pub(super) async fn apply(
     session: &Session,
     project: &Project,
     stack: &mut Stack,
-    (flags, options): (&Flags, &Options),
+    (args, options): (&super::DeployArgs, &Options),
     deployed: &[Service],
     builds: &Builds,
 ) -> Result<Report> {
-    let is_declined = flags.protect == Some(Mode::Off);
+    let is_declined = args.protect.protect == Some(Mode::Off);
     let mut facts = Facts {
         deployed: deployed.to_vec(),
+        keeps_orphans: !args.prune,
         ..Facts::default()
     };
     if options.mode.is_some() {
@@ -275,9 +276,16 @@ pub(super) fn refused(refusals: &[Warning], losses: &[Loss]) -> Error {
         [] => "this deploy would lose something",
         _ => "the stack cannot be protected",
     };
-    let losses = losses.iter().map(Loss::to_string);
-    let lines = losses.chain(warnings::merged(refusals.iter().map(Warning::to_string)));
-    let lines = String::from_iter(lines.map(|it| format!("\n  {}", printable(&it))));
+    // Each line has its own way on, so only equal ones are merged.
+    let mut lines = Vec::from_iter(losses.iter().map(Loss::to_string));
+    let mut messages = Vec::from_iter(refusals.iter().map(|it| &it.message));
+    let mut seen = BTreeSet::new();
+    messages.retain(|it| seen.insert(*it));
+    for message in messages {
+        let same = refusals.iter().filter(|it| it.message == *message);
+        lines.extend(warnings::merged(same.map(Warning::to_string)));
+    }
+    let lines = String::from_iter(lines.iter().map(|it| format!("\n  {}", printable(it))));
     Error::Failed(format!("{what}, and nothing was changed:{lines}"))
 }
 

@@ -56,6 +56,8 @@ pub struct Facts {
     pub images: BTreeMap<String, Declared>,
     /// Whether the stack's volumes are deleted with it.
     pub is_disposable: bool,
+    /// Whether the services that have left the files keep running, as without `--prune`.
+    pub keeps_orphans: bool,
     /// Whether the hosts remap users, which rules out synchronous standbys.
     pub remaps_users: bool,
 }

@@ -25,6 +25,8 @@ fn data_is_carried_to_the_volume_that_takes_its_place() {
     for (before, after, export, volume) in [
         ("db named:/d", "db other:/d", "app_named", "app_other"),
         ("db named:/d", "pg other:/e", "app_named", "app_other"),
+        ("db /d", "db /e", "app_db.at.d", "app_db.at.e"),
+        ("web /d", "web; db /d", "app_web.at.d", "app_db.at.d"),
         ("db /d", "pg /d", "app_db.at.d", "app_pg.at.d"),
         ("db named:/d", "db /d", "app_named", "app_db.at.d"),
         (
@@ -166,4 +168,25 @@ fn the_data_of_a_removed_service_or_a_migrated_project_is_missed() {
         .unwrap_err();
     has(&refusal, "`starling volume create outer`");
     swarm.deploy(&file("db other:/d"), both).unwrap();
+}
+
+#[test]
+fn an_anonymous_volume_that_stays_mounted_is_missed_only_once() {
+    let mut swarm = deployed("db /d");
+    swarm.facts.swarm.volumes = vec!["app_db.at.d".into(), "app_db.at.e".into()];
+    swarm.deploy(&file("db /e"), "").unwrap();
+    swarm.deploy(&file("db /e named:/f"), "").unwrap();
+    has(
+        &swarm.deploy(&file("db /d named:/f"), "").unwrap_err(),
+        "out of date",
+    );
+}
+
+#[test]
+fn a_renamed_service_gets_all_ways_on_at_once() {
+    let mut swarm = deployed("db /d named:/e");
+    swarm.facts.keeps_orphans = true;
+    let refusal = swarm.deploy(&file("pg /d named:/e"), "").unwrap_err();
+    has(&refusal, "`--prune`");
+    has(&refusal, "export app_db.at.d");
 }

@@ -52,9 +52,36 @@ fn unmounted(volume: &str) -> Use {
     }
 }
 
+/// Whether an anonymous volume is mounted only because it exists: neither the file nor the image has its path any more.
+fn is_leftover(work: &Work<'_>, stack: &Stack, mount: &Use, all: &[Use]) -> bool {
+    let spec = stack.services.iter().find(|it| it.name == mount.service);
+    let Some((spec, declared)) = spec.zip(work.facts.images.get(&mount.service)) else {
+        return false;
+    };
+    let key = key_of(work.project, spec);
+    let written = work.project.services[key]
+        .volumes
+        .iter()
+        .map(|it| &it.target);
+    let is_nested = |other: &Use| {
+        let [one, two] = [&other.target, &mount.target];
+        other.service == mount.service
+            && one != two
+            && (below(one, two).or(below(two, one))).is_some()
+    };
+    mount.part.volume() == Some(&names::anonymous_volume(&stack.name, key, &mount.target))
+        && !written
+            .chain(&declared.volumes)
+            .any(|it| join("/", it) == mount.target)
+        && !all.iter().any(is_nested)
+}
+
 impl<'a> Sides<'a> {
     fn of(work: &'a Work<'a>, stack: &Stack) -> Self {
-        let (facts, after) = (work.facts, uses(&stack.services));
+        let (facts, mut after) = (work.facts, uses(&stack.services));
+        let all = after.clone();
+        let leftovers =
+            Vec::from_iter(after.extract_if(.., |it| is_leftover(work, stack, it, &all)));
         let is_wanted = |name: &String| stack.services.iter().any(|it| it.name == *name);
         // A service that left the files before the last deploy has been compared then.
         let has_left_earlier = |name: &String| {
@@ -69,6 +96,15 @@ impl<'a> Sides<'a> {
                 .partition(|it| {
                     stack.disabled.contains(&it.service) || has_left_earlier(&it.service)
                 });
+        let is_recorded = |it: &Use| {
+            it.record()
+                .is_some_and(|it| work.before.mounts.contains(&it))
+        };
+        let was_leftover = |it: &Use| {
+            let is_anonymous = it.part.volume().is_some_and(|name| name.contains(".at."));
+            is_anonymous && (leftovers.contains(it) || after.contains(it)) && !is_recorded(it)
+        };
+        before.retain(|it| facts.swarm.record.is_none() || !was_leftover(it));
         for spec in &stack.services {
             // With the same image, the running task has an anonymous volume where this deploy first names one.
             let Some(old) = work.deployed(spec).filter(|old| {

@@ -22,6 +22,7 @@ use super::Work;
 use super::files::Checkout;
 use super::places::quoted;
 use crate::stack::Stack;
+use crate::stack::writers::joining;
 
 /// The names that one line lists.
 const MAX_LISTED: usize = 12;
@@ -37,6 +38,17 @@ pub struct Loss {
     names: Vec<String>,
     /// A running service and a path in it. It is no loss if the service has no file there.
     pub unless_empty: Option<(String, String)>,
+}
+
+impl Loss {
+    /// One that cannot be accepted.
+    pub(in crate::stack) fn new(what: String, ways: Vec<String>) -> Loss {
+        Loss {
+            what,
+            ways,
+            ..Loss::default()
+        }
+    }
 }
 
 impl fmt::Display for Loss {
@@ -75,11 +87,16 @@ pub(super) fn compare(
     let opens_port = !ports::widened(work, stack).is_empty();
     let unread = settings::of_unread_override(work, leaves_data || opens_port);
     let uploads = Vec::from_iter(work.uploads.iter().filter_map(settings::of_upload));
+    let writers = work
+        .facts
+        .keeps_orphans
+        .then(|| joining(stack, &work.facts.deployed));
     let all = [
         files,
         Vec::from_iter(unread),
         variables,
         uploads,
+        writers.unwrap_or_default(),
         data,
         ports,
     ];

@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use api_types::service::{PortConfig, ServiceSpec};
 
 use super::Loss;
+use super::settings::keep;
 use crate::stack::Stack;
-use crate::stack::protect::{Work, key_of};
+use crate::stack::protect::{Work, fallbacks, key_of};
 
 pub(super) fn ports(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
     spec.endpoint_spec.iter().flat_map(|it| &it.ports)
@@ -62,7 +63,7 @@ pub(super) fn widened<'a>(
 /// A wider port is what the file asks for, unless a Compose file or a variable of its `ports` is missing. Without a
 /// record, any variable that is not set may be.
 pub(super) fn compare(work: &Work<'_>, stack: &Stack, lacks_file: bool) -> Vec<Loss> {
-    let mut losses = Vec::new();
+    let (mut losses, known) = (Vec::new(), fallbacks(work.before, &work.facts.deployed));
     for (spec, old, new) in widened(work, stack) {
         let key = (key_of(work.project, spec).to_owned(), "ports".to_owned());
         let was_set = |name: &String| {
@@ -73,7 +74,10 @@ pub(super) fn compare(work: &Work<'_>, stack: &Stack, lacks_file: bool) -> Vec<L
         let unset =
             variables.find(|(name, it)| !it.is_set && it.keys.contains(&key) && was_set(name));
         let way = match unset {
-            Some((name, _)) => format!("set the variable {name}"),
+            Some((name, _)) => match known.iter().find(|it| it.name == *name && !it.is_env_file) {
+                Some(it) => keep(if it.file.is_empty() { name } else { &it.file }),
+                None => format!("set the variable {name}"),
+            },
             None if lacks_file => "deploy with all Compose files".into(),
             None => continue,
         };

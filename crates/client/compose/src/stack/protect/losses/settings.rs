@@ -90,7 +90,7 @@ pub(in crate::stack::protect) fn lacking(
     Ok(all)
 }
 
-fn keep(name: &str) -> String {
+pub(super) fn keep(name: &str) -> String {
     format!("keep what the swarm has with `--keep {}`", quoted(name))
 }
 
