@@ -12,6 +12,7 @@ use notation::mounts::{
 use notation::writers::{Program, WRITES_WITH_LABEL, lists};
 
 use super::Stack;
+use crate::Error;
 use super::protect::Loss;
 use crate::Project;
 
