@@ -47,7 +47,9 @@ fn held_hosts_deploy_a_protected_stack_and_return_to_0_6_0_with_it() -> Result<(
     story.step(
         "this version deploys, and writes snapshots of the state",
         || {
+            sh(manager, "cd ../shop; mkdir data; : >data/state; echo setting >data/db.ini; git init -q; git add .")?;
             shop.deploy("first")?;
+            sh(manager, "starling service exec shop_db sh -c 'echo kept >/data/state'")?;
             shop.deploy("second")?;
             let gather = "cd ../shop; ! starling stack deploy --resolve-image never --spread=false shop 2>&1";
             says(manager, gather, "remove hold-version")?;
@@ -62,6 +64,15 @@ fn held_hosts_deploy_a_protected_stack_and_return_to_0_6_0_with_it() -> Result<(
     )?;
     story.step("all hosts return", || {
         shop.outlives_the_change_to(&released)?;
+        // 0.6.0 mounts the uploads for a new task.
+        manager.cli_words("service update --force shop_db", &[])?;
+        says(
+            manager,
+            "starling service exec shop_db cat /data/state /data/db.ini",
+            "kept\nsetting",
+        )?;
+        // Its client would upload the empty file.
+        sh(manager, "cd ../shop; git rm -qf data/state")?;
         shop.serves("second")
     })?;
     story.step("0.6.0 would have deployed the same", || {

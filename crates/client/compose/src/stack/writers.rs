@@ -12,8 +12,8 @@ use notation::mounts::{
 use notation::writers::{Program, WRITES_WITH_LABEL, lists};
 
 use super::Stack;
-use crate::Error;
 use super::protect::Loss;
+use crate::Error;
 use crate::Project;
 
 /// The sources of the named volumes that a service writes to for as long as it exists, and whether it protects each.

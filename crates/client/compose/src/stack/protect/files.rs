@@ -102,6 +102,8 @@ pub(super) struct Source<'a> {
     pub(super) omitted: Vec<String>,
     /// The permissions that Git leaves out in this checkout.
     pub(super) umask: u32,
+    /// Whether all nodes know [`WRITABLE_FILE`]. One of 0.6.0 would mount the empty file over what the program has written.
+    pub(super) creates_files: bool,
 }
 
 /// The result of reading a source.
@@ -267,10 +269,10 @@ impl Source<'_> {
                     if (self.is_tracked(path) || self.uploaded.contains(path))
                         && self.content(path, 1)?.is_empty() =>
                 {
-                    wanted.insert(
-                        &path[..],
-                        (FileKind::File, self.mode(path, mode) | WRITABLE_FILE),
-                    );
+                    if self.creates_files {
+                        let mode = self.mode(path, mode) | WRITABLE_FILE;
+                        wanted.insert(&path[..], (FileKind::File, mode));
+                    }
                     taken.insert(path.clone());
                 }
                 Some((FileKind::File, mode)) if is_decided() || !self.is_data(path)? => {
