@@ -133,13 +133,19 @@ fn a_reverted_rename_does_not_return_to_the_old_data() {
         &refusal,
         "app_named --force`, and confirm that with `--accept app_named`",
     );
-    // After a start without data, the way back is open.
+    // After a start without its data, the cure must not destroy that.
     let mut swarm = deployed("db named:/d");
     swarm.facts.swarm.volumes = vec!["app_named".into()];
     swarm
         .deploy(&file("db other:/d"), "--accept=app_other")
         .unwrap();
-    swarm.deploy(&file("db named:/d"), "").unwrap();
+    has(
+        &swarm.deploy(&file("db named:/d"), "").unwrap_err(),
+        "-o app_named.tar",
+    );
+    swarm
+        .deploy(&file("db named:/d"), "--accept=app_named")
+        .unwrap();
 }
 
 #[test]

@@ -307,6 +307,13 @@ impl<'a> Sides<'a> {
             names if names.is_empty() => names,
             names => format!("`starling service stop {names}` and "),
         };
+        // After a start without its data, it may still have the only copy of that.
+        let stop = match is_stale {
+            true => format!(
+                "`starling volume export {volume} -o {volume}.tar`, which saves what is replaced, and {stop}"
+            ),
+            false => stop,
+        };
         let flag = |name: &str, path: &str| match path {
             "" => String::new(),
             _ => format!(" --{name} {}", quoted(path)),
@@ -415,13 +422,13 @@ pub(super) fn compare(
     for replacement @ Replacement { old, new, from, .. } in &replacements {
         let is_stale = (new.part.volume()).is_some_and(|it| work.before.superseded.contains(it));
         let is_stale = is_stale && sides.exists(new);
+        superseded.extend(old.part.volume().cloned());
         if is_stale || sides.is_empty(new) {
             lost.entry((&new.part.store, is_stale))
                 .or_default()
                 .push(replacement);
             continue;
         }
-        superseded.extend(old.part.volume().cloned());
         let message = format!(
             "{} replaces {} at {}, and has only the data that was put into it",
             described(&new.part),
