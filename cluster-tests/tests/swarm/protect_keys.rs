@@ -64,8 +64,9 @@ fn names_and_settings_behave_as_under_compose() -> Result<()> {
         sh("git rm -qf data/conf/goes; echo default >data/users.json; echo changed >data/db.ini; git add .")?;
         sh(&format!("sed -i s/service_started/service_completed_successfully/ compose.yaml; {deploy}"))?;
         has(&exec("db", "echo = $(ls /data/conf) =")?, "= empty goes-later =")?;
-        let listed = "other content: users.json in volume shop_dir.data:";
-        eventually("the problem", DEADLINE, || has(&problems()?.replace('\n', ":").replace(';', ":"), listed))?;
+        let listed = "other content: users.json in volume shop_dir.data";
+        // The file that was imported had the content of its setting, and would be named first.
+        eventually("the problem", DEADLINE, || has(&problems()?, listed))?;
         sh("starling run --rm -v shop_dir.data:/v busybox mv /v/users.json /v/users.json.old
             starling service update -f --detach=false shop_db; starling service update -f --detach=false shop_side")?;
         // The start of `side` has left the mount point of `db` alone.

@@ -23,7 +23,7 @@ use std::sync::Arc;
 /// The file in a container's directory with a line for each file that is hidden. The next daemon cannot compare them again.
 const HIDDEN: &str = "hidden";
 /// The attribute of a volume's file that was once equal to its upload, as after `migrate`. It has the hash of that content.
-const COPY: &str = "trusted.starling.upload";
+const COPY: &str = "user.starling.upload";
 /// The hidden files that a problem names.
 const MAX_NAMED: usize = 8;
 

@@ -13,8 +13,9 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// The attribute with a directory's names, separated by slashes. If it has only a slash, they did not fit.
-const LIST: &str = "trusted.starling.mount-points";
+/// The attribute with a directory's names, separated by slashes. If it has only a slash, they did not fit. A volume's
+/// server stores no attribute of `trusted.`.
+const LIST: &str = "user.starling.mount-points";
 const TOO_MANY: &[u8] = b"/";
 /// The bytes of that attribute. On ext4, all attributes of a directory share one block.
 const MAX_LIST_BYTES: usize = 2048;
