@@ -78,15 +78,19 @@ async fn doubt_never_creates_a_repository() {
 async fn a_server_is_accepted_and_passes_a_check_only_if_it_can_restore() {
     let bucket = Bucket::start();
     let it = Fixture::at(|_| bucket.1.clone());
-    // The repeated content is read from inside its pack.
-    for (name, seed) in [("a", 1), ("b", 2), ("c", 3), ("d", 2)] {
-        it.write(name, noise(seed, 3000));
-    }
-    let made = it.back_up().await.unwrap();
+    it.write("a", noise(1, 3000));
+    it.write("b", noise(2, 3000));
+    it.back_up().await.unwrap();
+    // One of these backups has only the second blob of the pack.
+    fs::remove_file(it.volume.join("b")).unwrap();
+    let first = it.back_up().await.unwrap();
+    it.write("a", noise(2, 3000));
+    let second = it.back_up().await.unwrap();
     for ranges in [Ranges::Unmarked, Ranges::Ignored, Ranges::Misplaced] {
         let (works, empty) = (ranges == Ranges::Unmarked, Bucket::start());
         (bucket.state().ranges, empty.state().ranges) = (ranges, ranges);
-        assert_eq!(it.bytes(&made).await.is_ok(), works);
+        let restores = it.bytes(&first).await.is_ok() && it.bytes(&second).await.is_ok();
+        assert_eq!(restores, works);
         // The failed restore has recorded damage, which would fail the check for another reason.
         (bucket.state().files).retain(|name, _| !name.contains("damaged"));
         assert_eq!(kind(it.check().await), (!works).then_some(ErrorKind::Other));
