@@ -13,6 +13,7 @@ fn convert(services: &str, data: &str) -> (Project, Stack) {
     let files = Texts::from([("/app/compose.yaml".into(), file)]);
     let options = Options {
         working_directory: "/app".into(),
+        name: Some("app".into()),
         is_stack: true,
         ..Options::default()
     };
