@@ -88,6 +88,12 @@ impl<'a> Shop<'a> {
         Ok(all)
     }
 
+    fn host_names(&self) -> Result<String> {
+        let both =
+            "starling service exec shop_web hostname && starling service exec shop_db hostname";
+        eventually("the host names", DEADLINE, || sh(self.manager()?, both))
+    }
+
     /// Waits until the standby is in step, and returns the primary.
     fn in_step(&self) -> Result<&'a Host> {
         eventually("the standby is in step", DEADLINE, || {
@@ -161,11 +167,22 @@ fn a_protected_stack_of_0_6_0_keeps_its_tasks_and_its_writes() -> Result<()> {
     let story = Story::begin("a rolling upgrade under a protected stack");
     let shop = Shop::prepare(&cluster)?;
     story.step("0.6.0 deploys it", || shop.deploy("first"))?;
+    let names = shop.host_names()?;
     story.step("all hosts are upgraded", || {
         shop.outlives_the_change_to(&Daemon::starling()?)?;
         shop.serves("first")
     })?;
-    story.step("this version deploys it", || shop.deploy("second"))?;
+    story.step("this version deploys it", || {
+        // Before any deploy, the new task has its name from the one of 0.6.0.
+        let restart = "service update --force --detach=false shop_web";
+        shop.manager()?.cli_words(restart, &[])?;
+        let tasks = shop.tasks()?;
+        shop.deploy("first")?;
+        ensure!(shop.tasks()? == tasks, "the unchanged file replaced a task");
+        shop.deploy("second")
+    })?;
     story.step("its standby takes over", || shop.survives_its_host())?;
+    let now = shop.host_names()?;
+    ensure!(now == names, "the host names were {names}, and are {now}");
     cluster.take_down()
 }
