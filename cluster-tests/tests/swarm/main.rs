@@ -18,6 +18,7 @@ mod doctor;
 mod drain_volumes;
 mod durability;
 mod faults;
+mod file_life;
 mod five_managers;
 mod healing;
 mod https;

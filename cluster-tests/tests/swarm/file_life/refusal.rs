@@ -1,0 +1,50 @@
+//! Reads a refusal as its user does: one indented line for each loss, with the ways on in backticks.
+
+use anyhow::{Context, Result, ensure};
+
+const HEADING_END: &str = "and nothing was changed:";
+const PROGRAMS: [&str; 4] = ["starling ", "git ", "tar ", "unset "];
+
+/// One way on from one loss.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Way {
+    /// To run in this order, before the next deploy.
+    pub(super) commands: Vec<String>,
+    /// To add to the next deploy.
+    pub(super) options: Vec<String>,
+}
+
+impl Way {
+    fn parse(text: &str) -> Option<Way> {
+        let quoted = || text.split('`').skip(1).step_by(2).map(String::from);
+        let is_command = |it: &String| PROGRAMS.iter().any(|program| it.starts_with(program));
+        let way = Way {
+            commands: quoted().filter(is_command).collect(),
+            options: quoted().filter(|it| it.starts_with('-')).collect(),
+        };
+        (!way.commands.is_empty() || !way.options.is_empty()).then_some(way)
+    }
+
+    pub(super) fn has(&self, option: &str) -> bool {
+        self.options.iter().any(|it| it.starts_with(option))
+    }
+
+    /// Whether the user gives something up by it. After commands that carry the data over, an option only confirms that.
+    pub(super) fn loses(&self) -> bool {
+        self.commands.is_empty() && (self.has("--accept") || self.has("--empty"))
+    }
+}
+
+/// The ways on from each loss.
+pub(super) fn ways(printed: &str) -> Result<Vec<Vec<Way>>> {
+    let (_, list) = (printed.split_once(HEADING_END)).context("it lists no losses")?;
+    let lines = list.lines().skip(1).take_while(|it| it.starts_with("  "));
+    let losses = lines.map(|line| {
+        let ways = Vec::from_iter(line.split("; or ").filter_map(Way::parse));
+        ensure!(!ways.is_empty(), "this has no way on: {line}");
+        Ok(ways)
+    });
+    let losses: Vec<_> = losses.collect::<Result<_>>()?;
+    ensure!(!losses.is_empty(), "it lists no losses");
+    Ok(losses)
+}
