@@ -38,7 +38,7 @@ fn is_named_volume(mount: &Mount) -> bool {
     matches!(mount.kind, MountKind::Volume(_)) && !mount.source.is_empty()
 }
 
-/// What `new` lacks of the protection of `old`. A mount that is only removed is no part of it.
+/// What `new` lacks of the protection of `old`. A mount that is only removed does not count.
 fn dropped(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     if !is_protected(old) {
         return None;

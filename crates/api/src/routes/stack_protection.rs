@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_time_that_the_daemon_is_busy_is_no_part_of_a_round_trip() {
+    async fn a_round_trip_excludes_the_time_that_the_daemon_is_busy() {
         const BUSY: Duration = Duration::from_millis(50);
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         // It takes the runtime's only thread whenever the measurement waits.
