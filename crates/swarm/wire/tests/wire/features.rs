@@ -79,7 +79,7 @@ fn evidence(feature: Feature) -> &'static str {
         BackupGuards => "ClaimBackups.checks ",
         NewPassphrase => "BackupTarget.wrapping_key ",
         StackRecords => "StackSource.record ",
-        AsUnderCompose => "StackSource.record ",
+        OneHost | AsUnderCompose => "StackSource.record ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
 }
