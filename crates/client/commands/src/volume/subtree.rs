@@ -8,6 +8,8 @@ use tar::{EntryType, Header};
 const BLOCK: usize = 512;
 /// The bytes of a member's PAX records. A file's attributes have far less.
 const MAX_RECORDS: u64 = 16 << 20;
+/// The mode of the empty files on which hosts mount uploads. In another place, no host would find and remove them.
+const MOUNT_POINT: u32 = 0o1444;
 /// The keys that may have a member's name, the weakest first.
 const NAME_KEYS: [&[u8]; 2] = [b"path", b"GNU.sparse.name"];
 
@@ -113,7 +115,9 @@ impl Subtree {
             .find_map(|key| Some((key, value(key)?)));
         let (key, name) = named.unwrap_or((NAME_KEYS[0], header.path_bytes().into()));
         let link = value(b"linkpath").or(header.link_name_bytes().map(Vec::from));
-        let Some(rest) = self.rest(&name) else {
+        let is_mount_point = header.entry_type().is_file()
+            && (header.mode().ok(), header.size().ok()) == (Some(MOUNT_POINT), Some(0));
+        let Some(rest) = self.rest(&name).filter(|_| !is_mount_point) else {
             return Ok(false);
         };
         let mut set = |key: &[u8], value| {
