@@ -44,14 +44,14 @@ fn listed(project: &Project, label: &str) -> Vec<String> {
     Vec::from_iter(paths.map(|it| notation::path::absolute(&project.directory, it)))
 }
 
-/// The flags with which a deploy reads the files that Compose has read, each after a space. Unasked, it reads one
+/// The flags with which a deploy reads the files that Compose has read, each before a space. Unasked, it reads one
 /// file with a usual name, and `.env`.
 pub(super) fn deploy_flags(project: &Project) -> String {
     let flags = |flag: &str, label: &str, is_usual: &dyn Fn(&str) -> bool| {
         let paths = listed(project, label).into_iter();
         match &Vec::from_iter(paths.map(|it| relative(&project.directory, &it)))[..] {
             [only] if is_usual(only) => String::new(),
-            all => String::from_iter(all.iter().map(|it| format!(" {flag} {}", quoted(it)))),
+            all => String::from_iter(all.iter().map(|it| format!("{flag} {} ", quoted(it)))),
         }
     };
     let is_usual = |name: &str| {

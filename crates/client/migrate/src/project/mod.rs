@@ -155,9 +155,9 @@ impl<'a> Run<'a> {
             false => String::new(),
         };
         Ok(format!(
-            "The data is here after {}, and the project is stopped on {host}. In its checkout, run {first}'starling stack deploy --protect{} {name}'.",
+            "The data is here after {}, and the project is stopped on {host}. In its checkout, run {first}'starling stack deploy --protect {}'.",
             duration(began.elapsed()),
-            files::deploy_flags(&old.project)
+            files::deploy_flags(&old.project) + name
         ))
     }
 

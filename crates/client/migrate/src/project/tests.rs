@@ -349,10 +349,10 @@ fn the_command_for_files_survives_two_shells() {
 fn the_printed_deploy_reads_the_files_that_compose_has_read() {
     for (files, flags) in [
         ("/srv/shop/docker-compose.yml", ""),
-        ("/srv/shop/prod.yml", " -c prod.yml"),
+        ("/srv/shop/prod.yml", "-c prod.yml "),
         (
             "/srv/shop/compose.yaml,/srv/shop/compose.override.yaml",
-            " -c compose.yaml -c compose.override.yaml",
+            "-c compose.yaml -c compose.override.yaml ",
         ),
     ] {
         let mut web = container("web", &[]);

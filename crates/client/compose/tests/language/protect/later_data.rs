@@ -196,3 +196,18 @@ fn a_renamed_service_gets_all_ways_on_at_once() {
     has(&refusal, "`--prune`");
     has(&refusal, "export app_db.at.d");
 }
+
+#[test]
+fn an_anonymous_volume_inside_of_a_later_one_outlasts_a_rename() {
+    let mut swarm = deployed("db /t/data");
+    swarm.deploy(&file("db named:/t"), "").unwrap();
+    let refusal = swarm.deploy(&file("pg named:/t"), "").unwrap_err();
+    has(&refusal, "export app_db.at.t.data | ");
+    has(&refusal, " app_pg.at.t.data`");
+    swarm.facts.swarm.volumes = vec!["app_pg.at.t.data".into()];
+    swarm.deploy(&file("pg named:/t"), "").unwrap();
+    assert_eq!(
+        swarm.mounts("pg"),
+        ["/t app_named", "/t/data app_pg.at.t.data"]
+    );
+}

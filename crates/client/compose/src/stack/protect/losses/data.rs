@@ -76,6 +76,38 @@ fn is_leftover(work: &Work<'_>, stack: &Stack, mount: &Use, all: &[Use]) -> bool
         && !all.iter().any(is_nested)
 }
 
+/// The anonymous volumes that a renamed service had inside of a volume that it keeps. Neither its file nor its image may
+/// have their paths, so it gets them only once they exist under its new name.
+fn inherited(work: &Work<'_>, stack: &Stack, before: &[Use], after: &[Use]) -> Vec<Use> {
+    let mut all = Vec::new();
+    for spec in stack
+        .services
+        .iter()
+        .filter(|it| work.deployed(it).is_none())
+    {
+        for old in before
+            .iter()
+            .filter(|it| !after.iter().any(|new| new.service == it.service))
+        {
+            let is_anonymous = old.part.volume().is_some_and(|it| it.contains(".at."));
+            let is_kept = |(around, _): (&Use, Part)| {
+                let mut own = before.iter().filter(|it| it.service == old.service);
+                around.target != old.target && own.any(|it| it.target == around.target)
+            };
+            if is_anonymous && seen(after, &spec.name, &old.target).is_some_and(is_kept) {
+                let name =
+                    names::anonymous_volume(&stack.name, key_of(work.project, spec), &old.target);
+                all.push(Use {
+                    service: spec.name.clone(),
+                    target: old.target.clone(),
+                    ..unmounted(&name)
+                });
+            }
+        }
+    }
+    all
+}
+
 impl<'a> Sides<'a> {
     fn of(work: &'a Work<'a>, stack: &Stack) -> Self {
         let (facts, mut after) = (work.facts, uses(&stack.services));
@@ -130,6 +162,7 @@ impl<'a> Sides<'a> {
                 }
             }
         }
+        after.extend(inherited(work, stack, &before, &after));
         let running = before.len();
         // Without a record, `migrate` or a removed stack may have left any volume. Of a running one, only directories count.
         let own = facts.swarm.data.as_ref().map(|it| &it.own);
@@ -316,14 +349,13 @@ impl<'a> Sides<'a> {
         };
         let flag = |name: &str, path: &str| match path {
             "" => String::new(),
-            _ => format!(" --{name} {}", quoted(path)),
+            _ => format!("--{name} {} ", quoted(path)),
         };
         let (from, into) = copies.first()?;
         let command = match &from.store {
             Store::Volume(source) if copies.len() == 1 => format!(
-                "run {stop}`starling volume export{}{} {source} | {import}`",
-                flag("path", &from.path),
-                flag("prefix", into)
+                "run {stop}`starling volume export {} | {import}`",
+                flag("path", &from.path) + &flag("prefix", into) + source
             ),
             Store::Host if copies.len() == 1 && into.is_empty() => format!(
                 "run {stop}`ssh HOST tar -C {} -c . | {import}`",
