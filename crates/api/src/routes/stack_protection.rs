@@ -26,7 +26,7 @@ const CONNECTIONS: usize = 5;
 const CONNECT_LIMIT: Duration = Duration::from_millis(500);
 
 /// Route `stack.protection`: Returns the facts from which `stack deploy --protect` decides.
-/// - Query `volumes` (`string`): The names of more volumes to tell about, separated by commas.
+/// - Query `volumes` (`String`): The names of more volumes to tell about, separated by commas.
 /// - Response 200 (`stack::StackProtection`)
 pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, ApiError> {
     let api = &call.api;

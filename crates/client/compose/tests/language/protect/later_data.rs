@@ -83,7 +83,7 @@ fn data_is_carried_to_the_volume_that_takes_its_place() {
 }
 
 #[test]
-fn what_a_commit_plainly_changes_or_removes_is_no_loss() {
+fn what_a_commit_plainly_changes_or_removes_is_not_a_loss() {
     for (before, after) in [
         ("db named:/d", "pg named:/d"),
         ("db named:/d", "db named:/e"),

@@ -62,7 +62,7 @@ fn a_fresh_clone_keeps_the_variables_or_is_refused() {
 }
 
 #[test]
-fn a_variable_that_a_commit_removes_or_changes_is_no_loss() {
+fn a_variable_that_a_commit_removes_or_changes_is_not_a_loss() {
     let mut swarm = deployed(&LAPTOP, WEB);
     swarm.check_out(&[]);
     swarm

@@ -437,7 +437,7 @@ fn described(part: &Part) -> String {
     }
 }
 
-/// The losses, and whether any data falls out of use. It also warns of what is no loss, and records the mounts.
+/// The losses, and whether any data falls out of use. It also warns of what is not a loss, and records the mounts.
 pub(super) fn compare(
     work: &mut Work<'_>,
     stack: &Stack,

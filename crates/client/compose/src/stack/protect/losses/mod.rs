@@ -36,7 +36,7 @@ pub struct Loss {
     ways: Vec<String>,
     /// The names by which `--accept` knows it. The first one is shown. Without any, it cannot be accepted.
     names: Vec<String>,
-    /// A running service and a path in it. It is no loss if the service has no file there.
+    /// A running service and a path in it. It is not a loss if the service has no file there.
     pub unless_empty: Option<(String, String)>,
 }
 
