@@ -1,6 +1,6 @@
 //! The host name that a task passes to the next.
 
-use crate::testing::{Fixture, spec, status};
+use crate::testing::{Fixture, set_desired, spec, status};
 use model::service::{Mode, RevisionCause};
 use model::stack::host_name;
 use model::task::ContainerStatus;
@@ -46,10 +46,12 @@ fn an_only_replica_passes_its_name_on_unless_the_service_has_one() {
     fixture.update(RevisionCause::Update, |it| {
         it.labels.remove("starling.stack.protect")
     });
+    fixture.must_apply([set_desired("a", DesiredState::Shutdown)]);
     assert_eq!(start(&mut fixture, "c", 1), first);
     fixture.update(RevisionCause::Update, |it| {
         (it.labels).insert("starling.stack.hostname".into(), "own".into());
     });
+    fixture.must_apply([set_desired("b", DesiredState::Shutdown)]);
     assert_eq!(start(&mut fixture, "d", 1).as_deref(), Some("own"));
     fixture.update(RevisionCause::Update, |it| {
         it.mode = Mode::Replicated { replicas: Some(2) };
