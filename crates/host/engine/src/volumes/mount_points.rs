@@ -1,11 +1,11 @@
 //! The empty files in a volume on which uploads are mounted. One must go with its upload, or the application would read it.
 //!
-//! Such a file is marked in two ways, which every copy and backup of the volume keeps. It is created with a mode that programs
-//! do not use. Before that, each directory on its path lists the next name in an extended attribute, so that it is found without
+//! Such a file is marked in two ways, which every copy and backup of the volume keeps. It has a mode, or a modification
+//! time, that programs do not use. And each directory on its path lists the next name in an extended attribute, so that it is found without
 //! reading the volume. Only an empty file with both marks is ever removed.
 
 use rooted::Links;
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, XattrFlags};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, Timespec, Timestamps, XattrFlags};
 use rustix::io::{Errno, Result};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -19,8 +19,13 @@ const LIST: &str = "user.starling.mount-points";
 const TOO_MANY: &[u8] = b"/";
 /// The bytes of that attribute. On ext4, all attributes of a directory share one block.
 const MAX_LIST_BYTES: usize = 2048;
-/// The sticky bit, and no right but to read.
+/// The sticky bit, and no right but to read. The file has it from its creation on.
 const MODE: u32 = 0o1444;
+/// Its modification time, in 1970. That outlasts the `chmod -R` of a task that sees the file while another still mounts on it.
+const TIME: Timespec = Timespec {
+    tv_sec: 1444,
+    tv_nsec: 0,
+};
 /// The directories above a mount point. An imported volume may have any attributes, and the stack is limited.
 const MAX_DEPTH: usize = 64;
 
@@ -29,7 +34,7 @@ type Names = BTreeSet<Vec<u8>>;
 /// Whether a file looks like a mount point that was created here. A umask may have taken rights to read.
 pub(crate) fn is_marked(status: &Stat) -> bool {
     FileType::from_raw_mode(status.st_mode) == FileType::RegularFile
-        && status.st_mode & 0o7333 == MODE & 0o7333
+        && (status.st_mode & 0o7333 == MODE & 0o7333 || status.st_mtime == TIME.tv_sec)
         && (status.st_size, status.st_nlink) == (0, 1)
 }
 
@@ -81,7 +86,12 @@ pub(crate) fn create(root: &OwnedFd, path: &Path) -> Result<()> {
         }
         if parts.peek().is_none() {
             let mode = Mode::from_raw_mode(MODE);
-            return rustix::fs::mknodat(&directory, name, FileType::RegularFile, mode, 0);
+            rustix::fs::mknodat(&directory, name, FileType::RegularFile, mode, 0)?;
+            let times = Timestamps {
+                last_access: TIME,
+                last_modification: TIME,
+            };
+            return rustix::fs::utimensat(&directory, name, &times, AtFlags::SYMLINK_NOFOLLOW);
         }
         let mode = Mode::from_raw_mode(0o755);
         let created = rustix::fs::mkdirat(&directory, name, mode);
@@ -150,6 +160,7 @@ mod tests {
         for path in many.iter().map(String::as_str).chain(own) {
             create(&root, Path::new(path)).unwrap();
         }
+        fs::set_permissions(at("a/b/gone"), fs::Permissions::from_mode(0o777)).unwrap();
         fs::write(at("written"), "data").unwrap();
         fs::remove_file(at("replaced")).unwrap();
         for path in ["replaced", "many/empty", "a/alike"] {
