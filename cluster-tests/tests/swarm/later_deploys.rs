@@ -84,5 +84,29 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
         let again = refusal(&format!("cd clone; {deploy} --keep .env --keep conf"))?;
         has(&again, "volume shop_uploads, which is out of date")
     })?;
+    story.step(
+        "a directory moves into another, and then inside of it",
+        || {
+            reader.sh("cd clone; git checkout -q compose.yaml")?;
+            for (from, to) in [("wiki", "data/wiki"), ("data/wiki", "data/site/pages")] {
+                let kept = format!("cd clone; {deploy} --keep .env --keep conf");
+                reader.sh(&format!("sed -i s,./{from}:,./{to}:, clone/compose.yaml"))?;
+                let refused = refusal(&kept)?;
+                let (_, line) = refused.split_once("to carry it over").unwrap_or_default();
+                let quoted = line.split('`').skip(1).step_by(2);
+                for command in quoted.filter(|it| it.starts_with("starling ")) {
+                    reader.sh(command)?;
+                }
+                reader.sh(&format!("{kept} --accept {to}"))?;
+                has(
+                    &exec("cat /wiki/page /data/acme.json")?,
+                    "edited\ncertificate",
+                )?;
+            }
+            let mounted =
+                "tar -C clone/conf -c . | starling volume import --force --path site shop_dir.data";
+            has(&refusal(mounted)?, "stop it first")
+        },
+    )?;
     cluster.take_down()
 }

@@ -39,7 +39,8 @@ const CONTAINER_ACCESS: [&str; 8] = [
     "container.export",
 ];
 /// Requests that read or replace the files of a volume. Their handlers may forward them to the volume's node.
-const VOLUME_ACCESS: [&str; 8] = [
+const VOLUME_ACCESS: [&str; 9] = [
+    "volume.import_directory",
     "volume.restore_path",
     "volume.put_path",
     "volume.list_backup_files",

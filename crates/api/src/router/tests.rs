@@ -76,6 +76,7 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "GET /volumes/{name}/export",
             "POST /volumes/{name}/import",
             "POST /volumes/{name}/reinstate",
+            "POST /volumes/{name}/directory",
             "PUT /volumes/{name}/path",
             "DELETE /volumes/{name}",
             "POST /repositories/{name}/list",

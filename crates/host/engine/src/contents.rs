@@ -18,6 +18,7 @@ mod walk;
 
 pub use archive::{CopyIn, PathStat, TarStream};
 pub use changes::{Change, ChangeKind};
+pub use put::PathContent;
 pub use volume::VolumeImport;
 pub(crate) use volume::{refuse_device, unpack};
 pub use walk::size_below;

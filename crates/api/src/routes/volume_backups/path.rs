@@ -1,4 +1,4 @@
-//! Restores one path into a volume that may be in use. This host reads the backup, and the volume's node writes the files.
+//! Restores or imports one path into a volume that may be in use. This host reads the backup, and the volume's node writes the files.
 
 use super::restore::CHUNK_BYTES;
 use super::{backend, files};
@@ -7,6 +7,7 @@ use crate::body::{self, Body, json};
 use crate::router::Call;
 use crate::routes::{node_engine, volume_archives};
 use api_types::volume_backup::RestoredPath;
+use engine::contents::PathContent;
 use futures_util::TryStreamExt;
 use http::{Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, StreamBody};
@@ -34,7 +35,7 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
         .read_entry(access, backup.id, path)
         .await?;
     let Some(node) = node else {
-        return put_here(call, name, tar).await;
+        return put_here(call, name, PathContent::Entry, tar).await;
     };
     let chunks = ReaderStream::with_capacity(tar, CHUNK_BYTES).map_ok(Frame::data);
     let query = call.uri.query().unwrap_or_default();
@@ -55,17 +56,39 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
 /// - Response 200 (`volume_backup::RestoredPath`)
 pub(crate) async fn put(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let tar = StreamReader::new(Box::pin(body::incoming(call.body.detach())));
-    put_here(call, name, Box::new(tar)).await
+    put_here(call, name, PathContent::Entry, Box::new(tar)).await
+}
+
+/// Route `volume.import_directory`: Unpacks an archive into a missing or empty directory of a volume, which may be in use.
+/// - Query `path` (`String`): The directory's path from the volume's root.
+/// - Query `node` (`String`): The node that has the volume. The default is the node of its claim, or else this host.
+/// - Query `noClaim` (`bool`): Ignores the volume's claim.
+/// - Query `force` (`bool`): Replaces what is at the path, and keeps that under another name.
+/// - Body (`application/x-tar`)
+/// - Response 200 (`volume_backup::RestoredPath`)
+pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    let Some(node) = volume_archives::remote_node(&call, name).await? else {
+        let tar = StreamReader::new(Box::pin(body::incoming(call.body.detach())));
+        return put_here(call, name, PathContent::Directory, Box::new(tar)).await;
+    };
+    if !node.has(Feature::StackRecords) {
+        let text = node.refusal_as_outdated("imports into a directory");
+        return Err(ApiError::new(StatusCode::CONFLICT, text));
+    }
+    volume_archives::forward(call, &node).await
 }
 
 async fn put_here(
     call: Call,
     name: &str,
+    content: PathContent,
     tar: Box<dyn AsyncRead + Send + Unpin>,
 ) -> Result<Response<Body>, ApiError> {
     let (engine, tar) = (call.engine()?, Box::new(SyncIoBridge::new(tar)));
     let (path, force) = (call.query.get("path"), call.query.flag("force"));
-    let replaced = engine.put_in_volume(name, path, force, tar).await?;
+    let replaced = engine
+        .put_in_volume(name, path, content, force, tar)
+        .await?;
     Ok(json(&RestoredPath {
         replaced: replaced.unwrap_or_default(),
     }))

@@ -3,9 +3,11 @@
 use super::subtree::{Subtree, directory};
 use crate::parse::lists::label;
 use api_types::starling::VolumeImported;
+use api_types::volume_backup::RestoredPath;
 use clap::Args;
 use client::{Error, Result};
 use console::session::{Session, object};
+use notation::text::printable;
 use std::io::IsTerminal;
 use std::path::PathBuf;
 use tokio::io::AsyncRead;
@@ -69,6 +71,15 @@ pub struct ImportArgs {
     /// Set labels if the volume is created (NAME=VALUE)
     #[arg(long, value_name = "LABEL", value_parser = label)]
     label: Vec<(String, String)>,
+    /// Fill only this missing or empty directory of a volume, which may be in use. With --force, what is there gets
+    /// another name
+    #[arg(long, value_name = "DIRECTORY", value_parser = inner_directory, conflicts_with = "label")]
+    path: Option<String>,
+}
+
+fn inner_directory(text: &str) -> std::result::Result<String, String> {
+    let path = Some(directory(text)?).filter(|it| !it.is_empty());
+    path.ok_or_else(|| "leave the option out to fill the whole volume".into())
 }
 
 pub(crate) async fn export(session: &mut Session, args: &ExportArgs) -> Result<()> {
@@ -95,7 +106,10 @@ pub(crate) async fn export(session: &mut Session, args: &ExportArgs) -> Result<(
 
 pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<()> {
     let name = &args.volume.name;
-    let path = object("/volumes", name, "/import")?;
+    let (path, verb) = match args.path {
+        Some(_) => (object("/volumes", name, "/directory")?, "import --path"),
+        None => (object("/volumes", name, "/import")?, "import"),
+    };
     let labels = Vec::from_iter(
         args.label
             .iter()
@@ -103,27 +117,41 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
     );
     let mut query = args.volume.query("force", args.force);
     query.extend(labels.iter().map(|label| ("label", label.as_str())));
+    query.extend(args.path.as_deref().map(|it| ("path", it)));
     let archive = open(args).await?;
     let sent = session.client.upload(&path, &query, archive).await;
     let mut response = sent.map_err(|error| match &error {
-        Error::Api { status: 501, .. } => too_old("import"),
+        Error::Api { status: 501, .. } => too_old(verb),
         // An older daemon looks the volume up before it finds that it lacks the route.
         Error::Api {
             status: 404,
             message,
             ..
-        } if notation::reason::released::is_missing_volume(message) => too_old("import"),
+        } if notation::reason::released::is_missing_volume(message) && args.path.is_none() => {
+            too_old(verb)
+        }
         _ => error,
     })?;
     let mut json = Vec::new();
     while let Some(bytes) = response.next().await? {
         json.extend_from_slice(&bytes);
     }
-    let answer: VolumeImported = api_types::from_json(&json).map_err(|error| Error::Answer {
-        path,
+    let invalid = |error: api_types::DecodeError| Error::Answer {
+        path: path.clone(),
         why: error.to_string(),
-    })?;
-    report_import(session, name, &answer)
+    };
+    if args.path.is_none() {
+        return report_import(
+            session,
+            name,
+            &api_types::from_json(&json).map_err(invalid)?,
+        );
+    }
+    let RestoredPath { replaced } = api_types::from_json(&json).map_err(invalid)?;
+    if !replaced.is_empty() {
+        (session.console).line_err(format!("what was there is now {}", printable(&replaced)));
+    }
+    session.console.line(name)
 }
 
 /// Prints what has become of the claim of a volume that was imported or restored, and then its name.

@@ -436,7 +436,7 @@ fn no_other_change_of_a_mount_starts_a_running_service_empty() {
             "--protect",
             "./data/db:/db",
             "./data/pg:/db",
-            "copy it to ./pg of volume app_dir.data",
+            "`starling volume import --path pg app_dir.data app_dir.data.tar`",
         ),
     ] {
         let mut swarm = Swarm::with(&[]);

@@ -6,7 +6,7 @@ use super::walk::Node;
 use super::{FilesError, refuse_device};
 use crate::engine::Engine;
 use futures_util::future::BoxFuture;
-use rustix::fs::{Mode, OFlags, RenameFlags, renameat_with};
+use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, renameat_with};
 use rustix::io::Errno;
 use sandbox::Owners;
 use std::fs::File;
@@ -18,8 +18,17 @@ const ENTRY: &[u8] = b"entry";
 /// The characters of its own name that a replaced file keeps. With its suffix, the name must fit into 255 bytes.
 const KEPT_NAME_CHARS: usize = 59;
 
+/// What a tar has for the path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathContent {
+    /// Its member `entry`, a file or a directory. The directory above the path must exist.
+    Entry,
+    /// All of it, as a directory. It takes the place of an empty one, and missing ones above it are created.
+    Directory,
+}
+
 impl Engine {
-    /// Puts the member `entry` of a tar at `path` in a volume, with its owner, mode, times and attributes. With `force`,
+    /// Puts the `content` of a tar at `path` in a volume, with its owner, mode, times and attributes. With `force`,
     /// what is there gets another name in its directory, whose path is returned.
     ///
     /// # Errors
@@ -29,6 +38,7 @@ impl Engine {
         &'a self,
         name: &'a str,
         path: &'a str,
+        content: PathContent,
         force: bool,
         mut tar: Box<dyn Read + Send>,
     ) -> BoxFuture<'a, Result<Option<String>, FilesError>> {
@@ -43,7 +53,7 @@ impl Engine {
                     let content = engine.0.volumes.content_for_upload(&name, &upload)?;
                     engine.check_lease(&name).map(|()| content)
                 };
-                let place = NameInVolume::find(&writable()?, &path)?;
+                let place = NameInVolume::find(&writable()?, &path, content)?;
                 // A volume's server does not pass `syncfs` on. It is opened first, to get the errors of all writes.
                 let disk = File::open(&volume.mountpoint)?;
                 place.put(&mut tar, force, || {
@@ -55,16 +65,20 @@ impl Engine {
         })
     }
 
-    /// A mount of a subpath would stay on the replaced directory, and its writes with it.
+    /// A mount of a subpath would stay on the replaced directory, and its writes with it. One on top of it would end.
     fn check_not_mounted(&self, name: &str, path: &str) -> Result<(), FilesError> {
         let path = notation::path::absolute("/", path);
         for view in self.list().iter().filter(|it| it.state.is_up()) {
-            let mut mounts = crate::volumes::of(&view.record.config);
-            let is_inside = |subpath: &str| {
-                Path::new(&notation::path::absolute("/", subpath)).starts_with(&path)
+            let config = &view.record.config;
+            let is_affected = |at: &Path, subpath: &str| {
+                let part = notation::path::absolute("/", subpath);
+                let shown = Path::new(&path).strip_prefix(&part).map(|it| at.join(it));
+                (!subpath.is_empty() && Path::new(&part).starts_with(&path))
+                    || shown
+                        .is_ok_and(|it| config.mounts.iter().any(|on| on.target.starts_with(&it)))
             };
-            if mounts
-                .any(|(_, it)| it.name == name && !it.subpath.is_empty() && is_inside(&it.subpath))
+            if crate::volumes::of(config)
+                .any(|(at, it)| it.name == name && is_affected(at, &it.subpath))
             {
                 return Err(FilesError::Conflict(format!(
                     "container {} mounts {path} or a part of it: stop it first, or restore the files in it",
@@ -82,16 +96,20 @@ struct NameInVolume {
     /// The directory's path in the volume, with a final slash unless it is empty.
     above: String,
     name: String,
+    content: PathContent,
 }
 
 impl NameInVolume {
-    fn find(root: &Path, path: &str) -> Result<NameInVolume, FilesError> {
+    fn find(root: &Path, path: &str, content: PathContent) -> Result<NameInVolume, FilesError> {
         let mut parts = Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
         let is_plain = !parts.contains(&"..");
         let Some(name) = parts.pop().filter(|_| is_plain) else {
             let text = "name a file or a directory below the volume's root, without '..'";
             return Err(FilesError::Invalid(text.into()));
         };
+        if content == PathContent::Directory && !parts.is_empty() {
+            crate::volumes::subpath::create(root, &parts.join("/"))?;
+        }
         let (mut directory, mut above) = (Node::of_host(root)?, String::new());
         for part in parts {
             above += part;
@@ -115,6 +133,7 @@ impl NameInVolume {
             directory,
             above,
             name,
+            content,
         })
     }
 
@@ -133,7 +152,12 @@ impl NameInVolume {
         check: impl FnOnce() -> Result<(), FilesError>,
     ) -> Result<Option<String>, FilesError> {
         let directory = &self.directory.fd;
-        if !force && Node::at(directory, self.name.as_bytes())?.is_some() {
+        let present = Node::at(directory, self.name.as_bytes())?;
+        let is_free = match &present {
+            Some(it) if self.content == PathContent::Directory => is_empty_directory(it)?,
+            present => present.is_none(),
+        };
+        if !force && !is_free {
             return Err(self.is_taken());
         }
         let unique = format!("{:.8}", crate::create::new_id()?);
@@ -142,7 +166,7 @@ impl NameInVolume {
         let staging = Node::at(directory, name.as_bytes())?.filter(|it| it.kind().is_dir());
         let staging =
             staging.ok_or_else(|| io::Error::other("a container has removed the new files"))?;
-        let unpacked = unpack(tar, &staging).and_then(|()| check());
+        let unpacked = unpack(tar, &staging, self.content).and_then(|()| check());
         let placed = unpacked.and_then(|()| self.install(&staging, force, &unique));
         if let Err(error) = remove(directory, name.as_bytes(), &staging, 0) {
             tracing::warn!(directory = self.above, name, %error, "a temporary directory stays in a volume");
@@ -164,6 +188,10 @@ impl NameInVolume {
         let (directory, name) = (&self.directory.fd, self.name.as_str());
         let move_to =
             |to: &str| renameat_with(&staging.fd, ENTRY, directory, to, RenameFlags::NOREPLACE);
+        if self.content == PathContent::Directory {
+            // This fails for all but an empty directory.
+            rustix::fs::unlinkat(directory, name, AtFlags::REMOVEDIR).ok();
+        }
         match move_to(name) {
             Ok(()) => return Ok(None),
             Err(Errno::EXIST) if force => {}
@@ -189,10 +217,31 @@ impl NameInVolume {
     }
 }
 
-fn unpack(tar: &mut dyn Read, staging: &Node) -> Result<(), FilesError> {
+fn is_empty_directory(node: &Node) -> io::Result<bool> {
+    Ok(node.kind().is_dir()
+        && std::fs::read_dir(rooted::proc_path(&node.fd, b""))?
+            .next()
+            .is_none())
+}
+
+fn unpack(tar: &mut dyn Read, staging: &Node, content: PathContent) -> Result<(), FilesError> {
+    let root = match content {
+        PathContent::Entry => staging.fd.try_clone()?,
+        PathContent::Directory => {
+            let (mode, flags) = (
+                Mode::from_raw_mode(0o755),
+                OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC,
+            );
+            rustix::fs::mkdirat(&staging.fd, ENTRY, mode)?;
+            let entry = rustix::fs::openat(&staging.fd, ENTRY, flags, mode)?;
+            // The daemon's umask has cleared some bits.
+            rustix::fs::fchmod(&entry, mode)?;
+            entry
+        }
+    };
     let extraction = Extraction {
-        into: rooted::enter(&staging.fd, b"", |_, _, _| Err(Errno::NOENT))?,
-        root: &staging.fd,
+        into: rooted::enter(&root, b"", |_, _, _| Err(Errno::NOENT))?,
+        root: &root,
         owners: Owners::default(),
         owner: None,
         keep_kinds: false,
@@ -226,12 +275,34 @@ mod tests {
     }
 
     fn put(root: &Path, path: &str, mut tar: &[u8], force: bool) -> Result<Option<String>, String> {
-        let put = NameInVolume::find(root, path).and_then(|it| it.put(&mut tar, force, || Ok(())));
+        let put = NameInVolume::find(root, path, PathContent::Entry)
+            .and_then(|it| it.put(&mut tar, force, || Ok(())));
         put.map_err(|error| error.to_string())
     }
 
     fn names(directory: &Path) -> usize {
         fs::read_dir(directory).unwrap().count()
+    }
+
+    #[test]
+    fn a_whole_archive_takes_the_place_of_a_missing_or_empty_directory_only() {
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path();
+        let import = |path: &str, tar: &[u8]| {
+            let place = NameInVolume::find(root, path, PathContent::Directory)?;
+            place.put(&mut &*tar, false, || Ok(()))
+        };
+        fs::create_dir(root.join("empty")).unwrap();
+        fs::write(root.join("file"), "").unwrap();
+        assert!(import("empty", &archive("one")[..600]).is_err());
+        assert!(root.join("empty").is_dir());
+        for path in ["empty", "a/b/c"] {
+            assert_eq!(import(path, &archive("one")).unwrap(), None);
+            assert!(import(path, &archive("two")).is_err());
+            assert_eq!(fs::read(root.join(path).join("entry")).unwrap(), b"one");
+        }
+        assert!(import("file", &archive("one")).is_err());
+        assert_eq!(names(root), 3);
     }
 
     #[test]

@@ -18,7 +18,7 @@ fn open(root: &Path, subpath: &str, flags: OFlags) -> rustix::io::Result<OwnedFd
 }
 
 /// Creates the directory `subpath` of `root` with its parents, unless something has that path.
-pub(super) fn create(root: &Path, subpath: &str) -> io::Result<()> {
+pub(crate) fn create(root: &Path, subpath: &str) -> io::Result<()> {
     if open(root, subpath, OFlags::PATH).err() != Some(Errno::NOENT) {
         return Ok(());
     }

@@ -83,6 +83,24 @@ fn data_is_carried_to_the_volume_that_takes_its_place() {
 }
 
 #[test]
+fn data_is_carried_into_a_directory_of_a_volume() {
+    let mut swarm = deployed("db named:/d; web ./x:/e");
+    swarm.facts.swarm.volumes = vec!["app_dir.x".into(), "app_named".into()];
+    let after = file("db ./x/pg:/d; web ./x:/e");
+    has(
+        &swarm.deploy(&after, "").unwrap_err(),
+        "run `starling service stop app_db` and `starling volume export app_named | starling volume import --path pg app_dir.x`, and confirm that with `--accept ./x/pg`",
+    );
+    swarm.deploy(&after, "--accept=./x/pg").unwrap();
+
+    let refusal = deployed("db named:/d/a other:/d/b").deploy(&file("db ./x:/d"), "");
+    has(
+        &refusal.unwrap_err(),
+        "export --prefix a app_named | starling volume import --label com.docker.stack.namespace=app app_dir.x` and `starling volume export app_other | starling volume import --path b app_dir.x`",
+    );
+}
+
+#[test]
 fn what_a_commit_plainly_changes_or_removes_is_not_a_loss() {
     for (before, after) in [
         ("db named:/d", "pg named:/d"),

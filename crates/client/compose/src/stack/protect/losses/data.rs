@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::stack_record::StackRecord;
 
+use super::carry::{self, Target};
 use super::mounts::{Part, Store, Use, reaches, seen, uses};
 use super::{Loss, listed};
 use crate::Warning;
@@ -11,19 +12,19 @@ use crate::paths::join;
 use crate::stack::protect::files::inside;
 use crate::stack::protect::places::{Places, below, quoted};
 use crate::stack::protect::{PROTECTED, Work, key_of, names};
-use crate::stack::{IMAGE, NAMESPACE, Stack};
+use crate::stack::{IMAGE, Stack};
 
 /// The superseded volumes that a record lists. Each rename adds one, until its volume is removed.
 const MAX_SUPERSEDED: usize = 64;
 
 /// A mount of the deploy that takes the place of data.
-struct Replacement<'a> {
-    old: &'a Use,
-    new: &'a Use,
+pub(super) struct Replacement<'a> {
+    pub(super) old: &'a Use,
+    pub(super) new: &'a Use,
     /// The data.
-    from: Part,
+    pub(super) from: Part,
     /// Where the new mount would need it.
-    to: Part,
+    pub(super) to: Part,
 }
 
 struct Sides<'a> {
@@ -35,11 +36,6 @@ struct Sides<'a> {
     after: Vec<Use>,
     /// The mounts of the services that the deploy leaves alone.
     staying: Vec<Use>,
-}
-
-/// The command that fills a volume. A deployer may mount only the volumes that have its stack's label.
-pub(in crate::stack::protect) fn import(stack: &str, volume: &str) -> String {
-    format!("starling volume import --label {NAMESPACE}={stack} {volume}")
 }
 
 fn unmounted(volume: &str) -> Use {
@@ -317,59 +313,6 @@ impl<'a> Sides<'a> {
         all
     }
 
-    /// The commands that copy the data of all `replacements`, which lead to one store.
-    fn way_to_carry(&self, replacements: &[&Replacement<'_>], is_stale: bool) -> Option<String> {
-        let Replacement { old, new, .. } = replacements[0];
-        let volume = new
-            .part
-            .volume()
-            .filter(|_| is_stale || !self.exists(new))?;
-        let copies = BTreeSet::from_iter(replacements.iter().map(|it| outermost(&it.from, &it.to)));
-        let host = |name: &String| self.work.facts.swarm.data.as_ref()?.hosts.get(name);
-        let mut import = import(&self.work.project.name, volume);
-        match old.part.volume().and_then(host).filter(|it| !it.is_empty()) {
-            _ if is_stale => import += " --force",
-            Some(host) => import += &format!(" --node {}", quoted(host)),
-            None => {}
-        }
-        let writers = self.running().iter();
-        let writers = writers.filter(|it| it.is_writable && it.part.store == old.part.store);
-        let writers = writers.filter(|it| it.part.volume().is_some() || it.service == old.service);
-        let writers = Vec::from_iter(BTreeSet::from_iter(writers.map(|it| it.service.as_str())));
-        let stop = match writers.join(" ") {
-            names if names.is_empty() => names,
-            names => format!("`starling service stop {names}` and "),
-        };
-        // After a start without its data, it may still have the only copy of that.
-        let stop = match is_stale {
-            true => format!(
-                "`starling volume export {volume} -o {volume}.tar`, which saves what is replaced, and {stop}"
-            ),
-            false => stop,
-        };
-        let flag = |name: &str, path: &str| match path {
-            "" => String::new(),
-            _ => format!("--{name} {} ", quoted(path)),
-        };
-        let (from, into) = copies.first()?;
-        let command = match &from.store {
-            Store::Volume(source) if copies.len() == 1 => format!(
-                "run {stop}`starling volume export {} | {import}`",
-                flag("path", &from.path) + &flag("prefix", into) + source
-            ),
-            Store::Host if copies.len() == 1 && into.is_empty() => format!(
-                "run {stop}`ssh HOST tar -C {} -c . | {import}`",
-                quoted(&quoted(&format!("/{}", from.path)))
-            ),
-            _ if new.part.path.is_empty() && self.running().contains(old) => format!(
-                "stop its writes, and run `starling service cp {} - | {import}`",
-                quoted(&format!("{}:{}/.", old.service, new.target))
-            ),
-            _ => return None,
-        };
-        Some(format!("to carry it over, {command}"))
-    }
-
     fn loss(&self, replacements: &[&Replacement<'_>], is_stale: bool) -> Loss {
         let Replacement { old, new, to, .. } = replacements[0];
         let directories = replacements
@@ -391,9 +334,14 @@ impl<'a> Sides<'a> {
             false => format!("{}, which is empty", described(&new.part)),
         };
         let confirm = format!("confirm that with `--accept {}`", quoted(&names[0]));
-        let way = match self.way_to_carry(replacements, is_stale) {
-            Some(way) if is_stale => format!("{way}, and {confirm}"),
-            Some(way) => way,
+        let target = match (is_stale, self.exists(new)) {
+            (true, _) => Target::Stale,
+            (_, true) => Target::InUse,
+            _ => Target::New,
+        };
+        let way = match carry::way(self.work, self.running(), replacements, target) {
+            Some(way) if target == Target::New => way,
+            Some(way) => format!("{way}, and {confirm}"),
             None if to.volume().is_some() => format!("copy it to {}, and {confirm}", described(to)),
             None => "mount a named volume there".into(),
         };
@@ -411,18 +359,6 @@ impl<'a> Sides<'a> {
                 .then(|| (old.service.clone(), new.target.clone())),
         }
     }
-}
-
-/// The largest directory whose copy puts `from` at `to`, and where that goes in the store of `to`.
-fn outermost(from: &Part, to: &Part) -> (Part, String) {
-    let [mut from_path, mut into] =
-        [from, to].map(|it| Vec::from_iter(it.path.split_terminator('/')));
-    while from_path.last().is_some() && from_path.last() == into.last() {
-        from_path.pop();
-        into.pop();
-    }
-    let whole = Part::whole(from.store.clone());
-    (whole.child(&from_path.join("/")), into.join("/"))
 }
 
 fn described(part: &Part) -> String {

@@ -4,13 +4,14 @@
 //! setting that the file still asks for and this deploy would not bring. What a commit plainly changes or removes is none.
 //! Before is the running services' specs and the stack's record, and after is the new specs and the new record.
 
+mod carry;
 mod changes;
 mod data;
 mod mounts;
 mod ports;
 mod settings;
 
-pub(super) use data::import;
+pub(super) use carry::import;
 pub use settings::keep_secrets;
 pub(super) use settings::{Upload, lacking};
 
