@@ -69,18 +69,21 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
         let split = r#"sed -i 's,"app:/app",&\, "uploads:/app/up"\, "cache:/app/cache",' compose.yaml"#;
         let kept = format!("{deploy} --keep .env --keep conf");
         let refused = refusal(&format!("cd clone; {split}; {kept}"))?;
-        ensure!(!refused.contains("shop_cache"), "{refused}");
+        ensure!(!refused.contains("volume shop_cache"), "{refused}");
         let (_, line) = refused.split_once("to carry it over").unwrap_or_default();
         for command in line.split('`').skip(1).step_by(2).take(2) {
             reader.sh(command)?;
         }
         // The service is stopped now, so nothing tells that the other directory has no file.
+        has(line, "and add `--accept shop_cache`, since /app/cache has no file")?;
         reader.sh(&format!("cd clone; {kept} --accept shop_cache"))?;
         let seen = exec("cd /app/up; cat b; stat -c %u:%h a; stat -c %s:%b hole; stat -c %u .")?;
         has(&seen, "photo\n33:2\n1073741824:0\n33")
     })?;
     story.step("after a rollback, the copy is out of date", || {
-        reader.sh("starling stack rollback shop")?;
+        let start = "starling service start shop_web";
+        has(&reader.sh("starling stack rollback shop")?, start)?;
+        reader.sh(start)?;
         let again = refusal(&format!("cd clone; {deploy} --keep .env --keep conf"))?;
         has(&again, "volume shop_uploads, which is out of date")
     })?;
@@ -108,5 +111,23 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
             has(&refusal(mounted)?, "stop it first")
         },
     )?;
+    story.step(
+        "a volume that goes is a loss, also if its successor's directory was empty",
+        || {
+            let narrowed = "sed s,app:/app,cache:/app/none, compose.yaml";
+            let piped = format!("cd clone; {narrowed} | {deploy} -c - --keep .env --keep conf");
+            has(
+                &refusal(&piped)?,
+                "not the data in ./none of volume shop_app",
+            )
+        },
+    )?;
+    story.step("Git tells an uncommitted variable, and a filled placeholder", || {
+        let edited = "cd clone; echo KEY=dev >.env; git add -f .env; echo KEY=new >.env; echo local >data/acme.json";
+        reader.sh(&format!("{edited}; {deploy} --keep conf"))?;
+        has(&exec("cat /data/acme.json; echo $KEY")?, "certificate\nnew")?;
+        let reverted = format!("cd clone; git checkout -q .env; {deploy} --keep conf");
+        has(&refusal(&reverted)?, "(its ./.env has another value)")
+    })?;
     cluster.take_down()
 }

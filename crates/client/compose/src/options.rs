@@ -28,12 +28,8 @@ pub struct Fallback {
     pub name: String,
     /// It may be a password.
     pub value: String,
-    /// The file that had set it, relative to the project's directory; empty for the client's environment.
-    pub file: String,
-    /// Whether that is a service's `env_file`.
-    pub is_env_file: bool,
-    /// Whether Git tracked that file. If it is there without the variable, a commit has removed that.
-    pub is_committed: bool,
+    /// The absolute path of the `env_file` that gets it. It is empty for a variable of the Compose files.
+    pub env_file: String,
 }
 
 impl std::fmt::Debug for Fallback {
@@ -65,8 +61,11 @@ pub struct Options {
     pub is_stack: bool,
     /// Whether the stack's files were written for Compose, so that nobody expects what Docker's stacks would do.
     pub is_protected: bool,
-    /// In a protected stack, the values for variables that the client lacks.
+    /// In a protected stack, values that take precedence over the client's. Their `env_file` may be missing.
     pub fallbacks: Vec<Fallback>,
+    /// Whether the load only finds out what the client lacks. Any `env_file` may then be missing, and the fallbacks only
+    /// stand in for variables without a value.
+    pub is_trial: bool,
     /// Whether the command only acts on existing containers. A missing `env_file` or `label_file` is then a warning.
     pub existing_only: bool,
     /// Leaves variables as they are written, for [`merged`](crate::merged).

@@ -1,6 +1,8 @@
 //! Loads a project from the client's files and environment, for `compose` and `stack`.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read};
+use std::sync::{Mutex, PoisonError};
 
 use compose::{Files, Loaded, Options, Project, Warning};
 
@@ -14,8 +16,8 @@ const LARGEST_FILE: u64 = 64 << 20;
 /// The real filesystem.
 pub(crate) struct Disk;
 
-impl Files for Disk {
-    fn read(&self, path: &str) -> std::result::Result<Option<Vec<u8>>, String> {
+impl Disk {
+    fn read_now(path: &str) -> std::result::Result<Option<Vec<u8>>, String> {
         let mut bytes = Vec::new();
         let mut fill = |from: &mut dyn Read| from.take(LARGEST_FILE + 1).read_to_end(&mut bytes);
         let read = match path {
@@ -34,6 +36,23 @@ impl Files for Disk {
             }
             Err(err) => Err(err.to_string()),
         }
+    }
+}
+
+impl Files for Disk {
+    fn read(&self, path: &str) -> std::result::Result<Option<Vec<u8>>, String> {
+        // A protected stack is loaded twice, and a pipe can be read only once.
+        static PIPED: Mutex<BTreeMap<String, Option<Vec<u8>>>> = Mutex::new(BTreeMap::new());
+        let is_pipe =
+            path == "-" || std::fs::metadata(path).is_ok_and(|it| !it.is_file() && !it.is_dir());
+        if !is_pipe {
+            return Disk::read_now(path);
+        }
+        let mut piped = PIPED.lock().unwrap_or_else(PoisonError::into_inner);
+        if !piped.contains_key(path) {
+            piped.insert(path.into(), Disk::read_now(path)?);
+        }
+        Ok(piped[path].clone())
     }
 
     fn text(&self, path: &str) -> std::result::Result<Option<String>, String> {

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 pub const TRACKED: &str = "tracked";
 /// The origin of another file of a checkout.
 pub const UNTRACKED: &str = "untracked";
+/// The origin of a variable that a tracked file has only with changes that are not committed.
+pub const MODIFIED: &str = "modified";
 
 go_json! {
     /// What a deploy had. Paths are relative to the project's directory, as in `./data`.
@@ -39,7 +41,7 @@ go_json! {
         name: String = "Name",
         /// The file that has set it; empty for the client's environment.
         file: String = "File" omitempty,
-        /// The origin of that file.
+        /// The origin of that file, or `modified`.
         origin: String = "Origin" omitempty,
         /// Whether the file is a service's `env_file`.
         is_env_file: bool = "EnvFile" omitempty,
@@ -51,6 +53,9 @@ go_json! {
         before: u64 = "Before" omitempty,
         /// Those after it.
         after: u64 = "After" omitempty,
+        /// A checksum of those bytes, which tells whether the service still has that text.
+        around: u64 = "Around" omitempty,
+        is_empty: bool = "Empty" omitempty,
     }
 
     /// The source of a bind whose files were uploaded.
@@ -63,6 +68,8 @@ go_json! {
         files: Vec<RecordedFile> = "Files" omitempty,
         /// Whether files are left out of the list, to keep the record within its limit.
         is_partial: bool = "Partial" omitempty,
+        /// How many those are.
+        unlisted: u64 = "Unlisted" omitempty,
         /// Whether the leader has added files of an earlier version, so that no client has the same archive.
         is_merged: bool = "Merged" omitempty,
         /// In a directory of data, the first files that were not uploaded.

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use super::inputs::fallbacks;
 use super::{Loader, text, text_if_any};
 use crate::dotenv::Dialect;
 use crate::interpolate::expand;
@@ -71,8 +72,7 @@ impl Loader<'_> {
                 (None, None) => here.clone(),
             };
         self.project.environment = options.environment.clone();
-        let supplied = self.project.inputs.supplied.iter();
-        (self.project.environment).extend(supplied.map(|it| (it.name.clone(), it.value.clone())));
+        (self.project.environment).extend(fallbacks(options).filter(|_| !options.is_trial));
         let env_files = self.given_or(&options.env_files, "COMPOSE_ENV_FILES", ",");
         let env_files: Vec<String> = env_files.iter().map(|it| join(here, it)).collect();
         let start = directory_of(&options.files);
@@ -86,7 +86,6 @@ impl Loader<'_> {
             });
         }
         if options.is_protected {
-            self.project.inputs.names_files = !self.project.files.is_empty();
             self.project.inputs.working_directory.clone_from(here);
         }
         if self.project.files.is_empty() {
@@ -120,11 +119,19 @@ impl Loader<'_> {
             self.setting("COMPOSE_DISABLE_ENV_FILE"),
             Some("1" | "true" | "True" | "TRUE")
         );
+        let (options, inputs) = (self.options, &mut self.project.inputs);
+        let stand_ins = Texts::from_iter(fallbacks(options).filter(|_| options.is_trial));
+        // A stand-in of the including project must not hide this one's files.
+        let mut outer = outer.clone();
+        outer.retain(|name, value| {
+            !stand_ins.contains_key(name) || inputs.source_of(options, name, value).is_some()
+        });
         let asked = RefCell::new(BTreeSet::new());
         let look_up = |name: &str| {
             asked.borrow_mut().insert(name.to_owned());
-            outer.get(name).cloned()
+            outer.get(name).or(stand_ins.get(name)).cloned()
         };
+        let mut sources = Texts::new();
         let mut reader = dotenv::Reader {
             outer: &look_up,
             warnings: &mut self.warnings,
@@ -137,6 +144,7 @@ impl Loader<'_> {
         };
         for file in named {
             reader.read(file, &text(self.files, file)?, false)?;
+            sources.extend(reader.names.iter().map(|it| (it.clone(), file.clone())));
         }
         let (mut read, default) = (named.to_vec(), join(directory, ".env"));
         if named.is_empty()
@@ -156,17 +164,31 @@ impl Loader<'_> {
                     message: message.to_owned(),
                 });
             }
+            sources.extend(reader.names.iter().map(|it| (it.clone(), default.clone())));
             read.push(default);
         }
-        for name in asked
-            .take()
-            .iter()
-            .filter(|it| !reader.values.contains_key(*it))
-        {
-            (self.project.inputs).note(self.options, &[], (name, outer.get(name)), true);
+        let (mut values, asked) = (reader.values, asked.take());
+        if options.is_protected {
+            inputs.variable_files.extend(read.iter().cloned());
+            for (name, file) in sources {
+                let value = values[&name].clone();
+                // A file that repeats a stand-in, as in `KEY=${KEY:-x}`, has not set it.
+                let is_repeated = asked.contains(&name) && stand_ins.get(&name) == Some(&value);
+                if !outer.contains_key(&name) && !is_repeated {
+                    inputs.sources.entry((name, value)).or_insert(file);
+                }
+            }
         }
-        reader.values.extend(outer.clone());
-        Ok((reader.values, read))
+        values.extend(outer.clone());
+        for name in &asked {
+            inputs.note(options, &[], (name, values.get(name)), true);
+        }
+        for (name, value) in stand_ins {
+            if values.get(&name).is_none_or(String::is_empty) {
+                values.insert(name, value);
+            }
+        }
+        Ok((values, read))
     }
 
     fn search(&mut self, start: &str) -> Result<Vec<String>, Error> {

@@ -159,7 +159,7 @@ impl Loader<'_> {
         if self.options.is_stack && !is_raw {
             stack::accept_document(document, &mut self.warnings);
         }
-        let mut unused = Texts::new();
+        let (mut unused, mut passed) = (Texts::new(), Vec::new());
         Normalizer {
             base: self.base(directory),
             variables,
@@ -169,8 +169,14 @@ impl Loader<'_> {
                 true => &mut self.project.relative_binds,
                 false => &mut unused,
             },
+            passed: &mut passed,
         }
-        .normalize(document)
+        .normalize(document)?;
+        for (service, name) in &passed {
+            let (at, value) = (["services", service, "environment"], variables.get(name));
+            (self.project.inputs).note(self.options, &at, (name, value), true);
+        }
+        Ok(())
     }
 
     fn enter(&mut self, step: String, node: &Node, path: &str) -> Result<(), Error> {

@@ -1,10 +1,8 @@
-//! Notes the [`Inputs`](crate::Inputs) of a protected stack, and supplies those that the client lacks.
+//! Notes the [`Inputs`] of a protected stack.
 
 use std::cell::RefCell;
 
-use super::Loader;
 use crate::interpolate::expand;
-use crate::paths::join;
 use crate::yaml::SourceLocation;
 use crate::{Inputs, Options, Texts};
 
@@ -25,11 +23,31 @@ impl Inputs {
             ["services", service, key, ..] => (*service, *key),
             _ => ("", ""),
         };
+        let found = value.and_then(|value| Some((value, self.source_of(options, name, value)?)));
         let used = self.variables.entry(name.into()).or_default();
         used.keys.insert((service.into(), key.into()));
-        used.is_from_client = options.environment.contains_key(name);
-        used.is_set |= value.is_some_and(|it| !(it.is_empty() && used.is_from_client));
-        used.has_effect |= has_effect && used.is_set;
+        let Some((value, source)) = found else {
+            return;
+        };
+        used.has_effect |= has_effect;
+        match &used.value {
+            Some(first) => used.is_ambiguous |= first != value,
+            None => (used.value, used.source) = (Some(value.clone()), source),
+        }
+    }
+
+    /// `None` if the value does not count, or only stands in during a trial.
+    pub(super) fn source_of(
+        &self,
+        options: &Options,
+        name: &str,
+        value: &String,
+    ) -> Option<String> {
+        let is_kept = !options.is_trial && fallbacks(options).any(|it| it.0 == name);
+        if is_kept || (options.environment.get(name) == Some(value) && !value.is_empty()) {
+            return Some(String::new());
+        }
+        self.sources.get(&(name.into(), value.clone())).cloned()
     }
 
     /// Notes the variables in a text of a Compose file.
@@ -56,20 +74,8 @@ impl Inputs {
     }
 }
 
-impl Loader<'_> {
-    /// Notes the fallbacks of the variables that are not set. Returns whether there are any.
-    pub(super) fn choose_fallbacks(&mut self) -> bool {
-        let project = &mut self.project;
-        for fallback in self.options.fallbacks.iter().filter(|it| !it.is_env_file) {
-            let value = project.environment.get(&fallback.name);
-            let is_from_client = self.options.environment.contains_key(&fallback.name);
-            let has_file = (project.env_files).contains(&join(&project.directory, &fallback.file));
-            if value.is_none_or(|it| it.is_empty() && is_from_client)
-                && !(fallback.is_committed && has_file)
-            {
-                project.inputs.supplied.push(fallback.clone());
-            }
-        }
-        !project.inputs.supplied.is_empty()
-    }
+/// The fallbacks for the variables of the Compose files.
+pub(super) fn fallbacks(options: &Options) -> impl Iterator<Item = (String, String)> {
+    let all = options.fallbacks.iter().filter(|it| it.env_file.is_empty());
+    all.map(|it| (it.name.clone(), it.value.clone()))
 }

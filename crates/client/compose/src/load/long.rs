@@ -18,12 +18,19 @@ pub(super) struct Normalizer<'a> {
     pub(super) warnings: &'a mut Vec<Warning>,
     /// Gets [`crate::Project::relative_binds`].
     pub(super) relative_binds: &'a mut Texts,
+    /// Gets each service with a variable of its `environment` that has no value, and so takes the client's.
+    pub(super) passed: &'a mut Vec<(String, String)>,
 }
 
 impl Normalizer<'_> {
     pub(super) fn normalize(&mut self, document: &mut Node) -> Result<(), Error> {
         document.walk(&[], &mut |path, node| match path {
-            ["services", _, key @ ..] => self.of_service(key, node, &path.join(".")),
+            ["services", service, key @ ..] => {
+                if let (["environment", name], true) = (key, node.is_null()) {
+                    self.passed.push(((*service).into(), (*name).into()));
+                }
+                self.of_service(key, node, &path.join("."))
+            }
             _ => self.of_project(path, node),
         })
     }

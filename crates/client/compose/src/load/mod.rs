@@ -115,13 +115,6 @@ impl<'a> Loader<'a> {
 
     fn tree(&mut self) -> Result<Node, Error> {
         self.find()?;
-        // A file of variables may use the others.
-        if self.choose_fallbacks() {
-            let supplied = std::mem::take(&mut self.project).inputs.supplied;
-            self.project.inputs.supplied = supplied;
-            self.warnings.clear();
-            self.find()?;
-        }
         self.warn_of_ignored_variables();
         let documents = self.documents(&self.project.files.clone())?;
         self.name(&documents)?;

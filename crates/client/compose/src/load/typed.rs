@@ -143,12 +143,6 @@ impl Loader<'_> {
             .map_or(&self.project.environment, |it| it);
         let (options, inputs) = (self.options, &mut self.project.inputs);
         let at = ["services", name, "environment"];
-        for (name, value) in &service.environment {
-            // A variable without a value has got the client's.
-            if value.as_ref() == variables.get(name) && !inputs.variables.contains_key(name) {
-                inputs.note(options, &at, (name, value.as_ref()), true);
-            }
-        }
         let asked = RefCell::new(BTreeSet::new());
         // Each variable of an env file, with the last file that has set it.
         let mut sources = Texts::new();
@@ -178,12 +172,13 @@ impl Loader<'_> {
             {
                 let file = join(&self.project.directory, &file);
                 let is_noted = options.is_protected && key == "env_file";
-                let fallbacks = Vec::from_iter(options.fallbacks.iter().filter(|it| {
-                    is_noted && it.is_env_file && join(&self.project.directory, &it.file) == file
-                }));
+                let fallbacks = options.fallbacks.iter();
+                let fallbacks = Vec::from_iter(fallbacks.filter(|it| it.env_file == file));
                 let is_missing = is_noted && self.files.read(&file) == Ok(None);
                 let text = match required {
-                    _ if is_missing && !fallbacks.is_empty() => Ok(String::new()),
+                    _ if is_missing && (options.is_trial || !fallbacks.is_empty()) => {
+                        Ok(String::new())
+                    }
                     Some(false) => text_if_any(self.files, &file).map(Option::unwrap_or_default),
                     _ if self.options.existing_only => text(self.files, &file).or_else(|why| {
                         Remarks::new(&path, reader.warnings).warn(key, why.to_string());
@@ -201,18 +196,17 @@ impl Loader<'_> {
                     continue;
                 }
                 let mut names = std::mem::take(&mut reader.names);
-                for fallback in fallbacks
-                    .into_iter()
-                    .filter(|it| is_missing || !it.is_committed)
-                {
-                    if names.insert(fallback.name.clone()) {
-                        (reader.values).insert(fallback.name.clone(), fallback.value.clone());
-                        inputs.supplied.push(fallback.clone());
-                    }
+                for fallback in fallbacks {
+                    names.insert(fallback.name.clone());
+                    (reader.values).insert(fallback.name.clone(), fallback.value.clone());
                 }
                 sources.extend(names.iter().map(|it| (it.clone(), file.clone())));
-                let noted = inputs.env_files.entry(file).or_default();
-                noted.extend(names.into_iter().map(|it| (it, String::new())));
+                let used = inputs.env_files.entry(file).or_default();
+                used.is_missing = is_missing;
+                used.services.insert(name.to_owned());
+                let values = names.into_iter().map(|it| (reader.values[&it].clone(), it));
+                used.values
+                    .extend(values.map(|(value, name)| (name, value)));
             }
             Ok::<_, Error>(reader.values)
         };
@@ -227,13 +221,13 @@ impl Loader<'_> {
                 })
                 .collect(),
         )?;
-        for name in asked.take().iter().filter(|it| !values.contains_key(*it)) {
+        for name in &asked.take() {
             inputs.note(options, &at, (name, variables.get(name)), true);
         }
         for (variable, file) in sources {
             if !service.environment.contains_key(&variable) {
-                let noted = inputs.env_files.entry(file).or_default();
-                noted.insert((variable, name.to_owned()));
+                let users = &mut inputs.env_files.entry(file).or_default().users;
+                users.entry(variable).or_insert_with(|| name.to_owned());
             }
         }
         for (name, value) in values {

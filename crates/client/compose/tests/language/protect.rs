@@ -4,6 +4,7 @@ mod hosts;
 mod keys;
 mod later_data;
 mod later_settings;
+mod later_variables;
 mod swarm;
 
 use compose::stack::protect::{anonymous_volume, directory_volume};

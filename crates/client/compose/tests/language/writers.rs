@@ -64,6 +64,43 @@ fn no_service_joins_one_that_has_left_the_file() {
 }
 
 #[test]
+fn a_volume_that_is_not_protected_or_not_shared_may_get_another_writer() {
+    let labelled = |label| format!("deploy: {{labels: {{starling.backup: every=1h, {label}}}}}");
+    let new = writer("pg", "b", "");
+    for label in [
+        "starling.mounts.shared: /data",
+        "starling.writes-with: app_pg",
+    ] {
+        plan(&writer("db", "a", &labelled(label)), &new, false).unwrap();
+    }
+    let scheduled = "x-schedule: '@daily'";
+    assert!(
+        plan(
+            &writer("db", "a", BACKUP),
+            &writer("pg", "a", scheduled),
+            false
+        )
+        .is_err()
+    );
+    for (data, is_refused) in [
+        ("labels: {starling.claim: 'false'}", false),
+        ("labels: {starling.claim: 'true'}", true),
+        ("driver_opts: {type: nfs, device: ':/a'}", false),
+        ("name: '{{.Service.Name}}'", false),
+    ] {
+        let found = Found {
+            services: deployed(convert(&writer("db", "a", BACKUP), data).1),
+            ..Found::default()
+        };
+        let outcome = stack::plan(&convert(&new, data).1, &found, false);
+        assert_eq!(outcome.is_err(), is_refused, "{data}");
+    }
+    // A service of the file begins to write beside one that has left it.
+    let before = format!("{}, pg: {{image: b}}", writer("db", "a", BACKUP));
+    assert!(plan(&before, &new, false).is_err());
+}
+
+#[test]
 fn only_services_that_look_like_each_other_get_the_label() {
     let first = writer("a", "web:1", BACKUP);
     let labels = |second: String| {

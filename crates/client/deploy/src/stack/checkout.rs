@@ -13,15 +13,15 @@ use notation::mounts::{ARCHIVE_ROOT, MAX_PACKED_BYTES};
 use super::git;
 
 /// The files of a project.
-pub(super) struct ProjectFiles<'a> {
-    directory: &'a str,
+pub(super) struct ProjectFiles {
+    directory: String,
     repository: OnceCell<Result<Option<Repository>, String>>,
 }
 
-impl<'a> ProjectFiles<'a> {
-    pub(super) fn of(directory: &'a str) -> Self {
+impl ProjectFiles {
+    pub(super) fn of(directory: &str) -> Self {
         ProjectFiles {
-            directory,
+            directory: directory.into(),
             repository: OnceCell::new(),
         }
     }
@@ -35,7 +35,7 @@ fn failed(path: &str) -> impl FnOnce(io::Error) -> String {
     move |err| format!("cannot read {path}: {err}")
 }
 
-impl Checkout for ProjectFiles<'_> {
+impl Checkout for ProjectFiles {
     fn stat(&self, path: &str, follows_link: bool) -> Result<Option<(FileKind, u32)>, String> {
         let found = match follows_link {
             true => std::fs::metadata(path),
@@ -88,7 +88,7 @@ impl Checkout for ProjectFiles<'_> {
     }
 
     fn repository(&self) -> Result<Option<&Repository>, String> {
-        let read = || git::repository(&self.real(self.directory)?);
+        let read = || git::repository(&self.real(&self.directory)?);
         let found = self.repository.get_or_init(read).as_ref();
         found.map(Option::as_ref).map_err(String::clone)
     }
@@ -98,6 +98,10 @@ impl Checkout for ProjectFiles<'_> {
             [] => Ok(BTreeSet::new()),
             _ => (self.repository()?).map_or(Ok(BTreeSet::new()), |it| git::ignored(it, paths)),
         }
+    }
+
+    fn committed(&self, path: &str) -> Result<Vec<u8>, String> {
+        git::committed(path)
     }
 
     fn pack(&self, entries: &[Entry]) -> Result<(Vec<u8>, usize), String> {

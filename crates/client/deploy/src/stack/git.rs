@@ -10,6 +10,11 @@ use notation::path::absolute;
 
 /// The mode of a submodule in the index.
 const SUBMODULE: &str = "160000";
+/// The IDs of the empty blob, with SHA-1 and with SHA-256.
+const EMPTY: [&str; 2] = [
+    "e69de29bb2d1d6434b8b29ae775ad8c2e48c5391",
+    "473a0f4c3be8a93681a267e3b1e9a7dcda1185436fe141f7749120a303721813",
+];
 /// The characters of Git's error that a message repeats.
 const MAX_ERROR_CHARS: usize = 400;
 
@@ -34,8 +39,8 @@ pub(super) fn command(directory: &str) -> Command {
     git
 }
 
-/// The entries that Git prints. With `input`, the exit code 1 means that there are none.
-fn ask(directory: &str, arguments: &[&str], input: &str) -> Result<Vec<String>, String> {
+/// With `input`, the exit code 1 means that Git has found nothing.
+fn output(directory: &str, arguments: &[&str], input: &str) -> Result<Vec<u8>, String> {
     let failed = |why: &str| {
         let why = Vec::from_iter(why.split_whitespace()).join(" ");
         let why = String::from_iter(why.chars().take(MAX_ERROR_CHARS));
@@ -56,7 +61,23 @@ fn ask(directory: &str, arguments: &[&str], input: &str) -> Result<Vec<String>, 
     if !(output.status.success() || (output.status.code() == Some(1) && !input.is_empty())) {
         return Err(failed(&String::from_utf8_lossy(&output.stderr)));
     }
-    let listed = String::from_utf8_lossy(&output.stdout);
+    Ok(output.stdout)
+}
+
+/// What the index has for a tracked file.
+pub(super) fn committed(path: &str) -> Result<Vec<u8>, String> {
+    let (directory, name) = path.rsplit_once('/').unwrap_or_default();
+    output(
+        &format!("{directory}/"),
+        &["cat-file", "blob", &format!(":./{name}")],
+        "",
+    )
+}
+
+/// The entries that Git prints.
+fn ask(directory: &str, arguments: &[&str], input: &str) -> Result<Vec<String>, String> {
+    let listed = output(directory, arguments, input)?;
+    let listed = String::from_utf8_lossy(&listed);
     Ok(listed.split_terminator('\0').map(str::to_owned).collect())
 }
 
@@ -93,6 +114,8 @@ pub(super) fn repository(directory: &str) -> Result<Option<Repository>, String> 
             let (state, path) = entry.split_once('\t').unwrap_or_default();
             let path = absolute(&root, path);
             if !state.starts_with(SUBMODULE) {
+                let is_empty = state.split(' ').any(|it| EMPTY.contains(&it));
+                all.empty.extend(is_empty.then(|| path.clone()));
                 all.files.insert(path);
             } else if has_repository(Path::new(&path))? {
                 open.push(path);

@@ -3,10 +3,11 @@
 use api_types::service::Service;
 use client::Result;
 use compose::stack::protect;
-use compose::{Fallback, Project};
+use compose::{Loaded, Project};
 use console::session::Session;
 
 use super::DeployArgs;
+use super::checkout::ProjectFiles;
 use super::protect::{refused, swarm};
 use crate::project::{self, Disk, invalid};
 
@@ -17,7 +18,7 @@ pub(super) async fn project(session: &Session, args: &DeployArgs) -> Result<(Pro
         Ok(deployed) => (deployed, Ok(())),
         Err(err) => (Vec::new(), Err(err)),
     };
-    let mut options = compose::Options {
+    let options = compose::Options {
         is_protected: args.protect.is_on(&deployed),
         ..args.files.options(Some(&args.stack))?
     };
@@ -25,15 +26,19 @@ pub(super) async fn project(session: &Session, args: &DeployArgs) -> Result<(Pro
         return Ok((project::load(session, &options).map_err(invalid)?, answer));
     }
     let record = swarm(session, &args.stack, &deployed, "").await?.record;
-    let all = protect::fallbacks(&record.unwrap_or_default(), &deployed);
-    let kept = protect::spellings(&args.protect.keep);
-    let is_kept = |it: &&Fallback| kept.contains(&it.name) || kept.contains(&it.file);
-    options.fallbacks = all.iter().filter(is_kept).cloned().collect();
-    // If the files cannot do without some, the comparison names those, and the way to keep them.
-    let mut project = project::load(session, &options).or_else(|err| {
-        options.fallbacks = all;
-        project::load(session, &options).map_err(|_| invalid(err))
-    })?;
+    let running = protect::Running {
+        record: &record.unwrap_or_default(),
+        deployed: &deployed,
+        keep: &args.protect.keep,
+        accept: &args.protect.accept,
+    };
+    let checkout = |directory: &str| Box::new(ProjectFiles::of(directory));
+    let Loaded {
+        mut project,
+        warnings,
+    } = protect::load(options, &Disk, &running, checkout).map_err(invalid)?;
+    project::warn(session, &warnings);
+    let kept = protect::spellings(running.keep);
     match &protect::keep_secrets(&mut project, &deployed, &kept, &Disk)[..] {
         [] => Ok((project, answer)),
         losses => Err(refused(&[], losses)),

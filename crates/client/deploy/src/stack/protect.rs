@@ -53,7 +53,7 @@ pub(super) struct Flags {
     pub(super) keep: Vec<String>,
     /// With --protect: accept the loss of this name, for which a deploy was refused
     #[arg(long, value_name = "NAME")]
-    accept: Vec<String>,
+    pub(super) accept: Vec<String>,
 }
 
 impl Flags {
@@ -229,15 +229,19 @@ pub(super) async fn apply(
         let files = ProjectFiles::of(&project.directory);
         report = protect::apply(stack, project, options, &facts, &files, &mut found)
             .map_err(|(refusals, losses)| refused(&refusals, &losses))?;
-        let mut losses = Vec::new();
+        let (mut losses, mut harmless) = (Vec::new(), Vec::new());
         for loss in std::mem::take(&mut report.losses) {
-            let is_harmless = match &loss.unless_empty {
-                Some((service, path)) => {
-                    commands::service::has_no_file(session, service, path).await
+            match &loss.unless_empty {
+                Some((service, path))
+                    if commands::service::has_no_file(session, service, path).await =>
+                {
+                    harmless.push(loss)
                 }
-                None => false,
-            };
-            losses.extend((!is_harmless).then_some(loss));
+                _ => losses.push(loss),
+            }
+        }
+        for loss in &mut losses {
+            harmless.iter().for_each(|it| loss.also_accept(it));
         }
         if !losses.is_empty() {
             return Err(refused(&[], &losses));

@@ -66,6 +66,14 @@ pub fn switches(old: &[&ServiceSpec], new: &ServiceSpec) -> Vec<String> {
         [Some(was), None] => Some(format!("loses secret {was}, {place}")),
         [None, is] => Some(format!("gets secret {} again, as {place}", is?)),
     });
-    let all = of_volumes.chain(of_secrets);
+    // Whoever carries data to another volume has stopped the service before the deploy.
+    let stops = new.stopped.is_some() && old.iter().all(|it| it.stopped.is_none());
+    let stop = stops.then(|| {
+        format!(
+            "is stopped, as it was then: run 'starling service start {}'",
+            new.name
+        )
+    });
+    let all = of_volumes.chain(of_secrets).chain(stop);
     all.map(|it| format!("service {} {it}", new.name)).collect()
 }

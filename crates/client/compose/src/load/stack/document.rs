@@ -66,6 +66,7 @@ fn try_key(service: &str, key: &str, node: &Node) -> Result<(), Error> {
         root.nest(key);
     }
     let mut normalizer = Normalizer {
+        passed: &mut Vec::new(),
         base: None,
         variables: &Texts::new(),
         is_raw: false,

@@ -22,6 +22,8 @@ use uploads::Packed;
 struct Binds<'a, 'w> {
     work: &'a mut Work<'w>,
     checkout: &'a dyn Checkout,
+    /// The sources of all binds, as they are shown.
+    sources: BTreeSet<String>,
     /// The directories that are volumes.
     roots: BTreeSet<BindSource>,
     /// By the source's path. Many services may mount it.
@@ -31,7 +33,13 @@ struct Binds<'a, 'w> {
 
 pub(super) fn convert(work: &mut Work<'_>, stack: &mut Stack, checkout: &dyn Checkout) {
     let places = Places::of(work.project);
+    let all = stack
+        .services
+        .iter()
+        .flat_map(mounts)
+        .filter(|it| it.kind == "bind");
     let mut binds = Binds {
+        sources: all.map(|it| places.get(&it.source).shown).collect(),
         work,
         checkout,
         roots: BTreeSet::new(),

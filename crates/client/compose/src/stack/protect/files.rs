@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use notation::mounts::{
     MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_ARCHIVE_MOUNTS, WRITABLE_DIRECTORY, WRITABLE_FILE,
 };
+use sha2::{Digest, Sha256};
 
 use super::git::Repository;
 use super::places::below;
@@ -21,6 +23,8 @@ const DATABASES: [&str; 6] = ["db", "rdb", "aof", "mdb", "bolt", "duckdb"];
 const POINTER: &[u8] = b"version https://git-lfs.github.com/spec/";
 /// The files that stay behind, and of which a deploy takes note. A directory of data may have millions.
 const MAX_LEFT: usize = 64;
+/// The bytes of a file's SHA-256 that the record has. They only tell one version of it from the next.
+const DIGEST_BYTES: usize = 9;
 
 /// The type of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,8 +68,14 @@ pub trait Checkout {
     fn repository(&self) -> Result<Option<&Repository>, String>;
     /// Those of `paths` that Git would ignore, if it did not track them. They are real, and need not exist.
     fn ignored(&self, paths: &[String]) -> Result<BTreeSet<String>, String>;
+    /// What the repository has for a file that it tracks.
+    fn committed(&self, path: &str) -> Result<Vec<u8>, String>;
     /// The archive of [`notation::mounts::ARCHIVE_MODE`], and its size without compression. Equal entries give equal bytes.
     fn pack(&self, entries: &[Entry]) -> Result<(Vec<u8>, usize), String>;
+}
+
+pub(super) fn digest(content: &[u8]) -> String {
+    BASE64_STANDARD.encode(&Sha256::digest(content)[..DIGEST_BYTES])
 }
 
 pub(super) fn too_large() -> String {
@@ -96,6 +106,11 @@ pub(super) struct Source<'a> {
     pub(super) tracked: Option<BTreeSet<String>>,
     /// The files that the running services have.
     pub(super) uploaded: BTreeSet<String>,
+    /// The files that are empty in Git, and that the running services do not have as settings. They are data, also if a
+    /// run in this checkout has filled them.
+    pub(super) placeholders: BTreeSet<String>,
+    /// Whether the stack runs, so that a template's ignored copy is new.
+    pub(super) is_later: bool,
     /// The paths of `--upload` in this deploy.
     pub(super) included: Vec<String>,
     /// The paths of `--omit`.
@@ -111,7 +126,7 @@ pub(super) struct Source<'a> {
 pub(super) struct Found {
     /// Each directory precedes what it has.
     pub(super) entries: Vec<Entry>,
-    /// The paths that Git ignores, and about which nobody has decided. They are not among the entries.
+    /// The paths that Git ignores, and about which nobody has decided.
     pub(super) ignored: Vec<String>,
     /// The files for which the checkout has only a pointer of Git LFS. They are not among the entries.
     pub(super) pointers: Vec<String>,
@@ -168,6 +183,7 @@ impl Source<'_> {
     fn add(&self, found: &mut Found, path: &str, kind: FileKind, mode: u32) -> Result<(), String> {
         let whole = inside(&self.path, path);
         let data = match kind {
+            FileKind::File if mode & WRITABLE_FILE != 0 => Vec::new(),
             FileKind::File => self.content(path, MAX_ARCHIVE_BYTES + 1)?,
             FileKind::Link => self.checkout.link(&whole)?,
             FileKind::Directory => Vec::new(),
@@ -241,7 +257,8 @@ impl Source<'_> {
             content.starts_with(SQLITE) || ending.is_some_and(|it| DATABASES.contains(&&*it));
         let is_setting =
             self.is_tracked(path) || (self.tracked.is_none() && self.uploaded.contains(path));
-        Ok(!is_text(&content) && (content.is_empty() || is_database || !is_setting))
+        Ok(self.placeholders.contains(path)
+            || (!is_text(&content) && (content.is_empty() || is_database || !is_setting)))
     }
 
     /// Separates settings from data in a writable directory. Settings are what Git tracks, the texts that were copied from
@@ -250,12 +267,23 @@ impl Source<'_> {
         let (mut found, mut wanted) = (Found::default(), BTreeMap::new());
         let tracked = self.tracked.iter().flatten();
         let mut candidates = BTreeSet::from_iter(tracked.clone().chain(&self.uploaded).cloned());
-        candidates.extend(tracked.filter_map(|it| copy_of(it)));
+        let copies = Vec::from_iter(tracked.filter_map(|it| copy_of(it)));
         let mut included = BTreeSet::new();
         for path in self.included.iter().filter(|it| !it.is_empty()) {
             included.extend(self.files_in(path, &BTreeSet::new(), MAX_ARCHIVE_MOUNTS + 1));
         }
         candidates.extend(included.iter().cloned());
+        let is_new = |path: &&String| {
+            self.is_later && !candidates.contains(*path) && !self.included.contains(&String::new())
+        };
+        let new = Vec::from_iter(
+            copies
+                .iter()
+                .filter(is_new)
+                .map(|it| inside(&self.path, it)),
+        );
+        let ignored = self.checkout.ignored(&new)?;
+        candidates.extend(copies);
         let mut taken = BTreeSet::from_iter(self.omitted.iter().cloned());
         for path in candidates.iter().filter(|it| !is_within(it, &self.omitted)) {
             let is_decided = || {
@@ -275,7 +303,21 @@ impl Source<'_> {
                     }
                     taken.insert(path.clone());
                 }
+                Some((FileKind::File, mode))
+                    if self.placeholders.contains(path) && !included.contains(path) =>
+                {
+                    let mode = self.mode(path, mode) | WRITABLE_FILE;
+                    wanted.extend(
+                        self.creates_files
+                            .then_some((&path[..], (FileKind::File, mode))),
+                    );
+                }
                 Some((FileKind::File, mode)) if is_decided() || !self.is_data(path)? => {
+                    found.ignored.extend(
+                        ignored
+                            .contains(&inside(&self.path, path))
+                            .then(|| path.clone()),
+                    );
                     wanted.insert(&path[..], (FileKind::File, mode));
                     taken.insert(path.clone());
                 }

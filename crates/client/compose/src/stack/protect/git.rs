@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use api_types::stack_record::{TRACKED, UNTRACKED};
+use api_types::stack_record::{MODIFIED, RecordedVariable, TRACKED, UNTRACKED};
+
+use notation::mounts::MAX_ARCHIVE_BYTES;
 
 use super::files::{Checkout, inside};
 use super::places::below;
@@ -15,6 +17,8 @@ pub struct Repository {
     pub root: String,
     /// The files that it tracks, whether or not the disk has them.
     pub files: BTreeSet<String>,
+    /// Those among them that are empty in the repository.
+    pub empty: BTreeSet<String>,
     /// The submodules that were not fetched, so that their files are unknown.
     pub unfetched: BTreeSet<String>,
 }
@@ -54,6 +58,65 @@ pub(super) fn origin(checkout: &dyn Checkout, path: &str, earlier: Option<&Strin
         (Ok(None), _) => earlier.cloned().unwrap_or_default(),
         (Ok(Some(git)), Ok(path)) if git.files.contains(&path) => TRACKED.into(),
         _ => UNTRACKED.into(),
+    }
+}
+
+/// The origins of the variables in one file.
+pub(super) struct Origins<'a> {
+    file: String,
+    /// The earlier variables of the file, which answer without Git.
+    earlier: Vec<&'a RecordedVariable>,
+    /// The file's text on the disk and in the repository, if those differ.
+    texts: Option<[String; 2]>,
+}
+
+impl<'a> Origins<'a> {
+    pub(super) fn of(
+        checkout: &dyn Checkout,
+        path: &str,
+        mut earlier: Vec<&'a RecordedVariable>,
+    ) -> Self {
+        let mut file = origin(checkout, path, earlier.first().map(|it| &it.origin));
+        let mut texts = None;
+        if !matches!(checkout.repository(), Ok(None)) {
+            earlier.clear();
+            if file == TRACKED {
+                let committed =
+                    in_real_directory(checkout, path).and_then(|it| checkout.committed(&it));
+                match (checkout.content(path, MAX_ARCHIVE_BYTES), committed) {
+                    (Ok(now), Ok(then)) if now == then => {}
+                    (Ok(now), Ok(then)) => {
+                        texts = Some([now, then].map(|it| String::from_utf8_lossy(&it).into()));
+                    }
+                    _ => file = UNTRACKED.into(),
+                }
+            }
+        }
+        Origins {
+            file,
+            earlier,
+            texts,
+        }
+    }
+
+    pub(super) fn get(&self, name: &str) -> String {
+        let sets_it = |line: &&str| {
+            let line = line
+                .trim_start_matches('\u{feff}')
+                .trim_start_matches("export ");
+            line.split(['=', ':']).next().map(str::trim) == Some(name)
+        };
+        let is_modified = self.texts.as_ref().is_some_and(|texts| {
+            let [now, then] = texts
+                .each_ref()
+                .map(|it| Vec::from_iter(it.lines().map(str::trim).filter(sets_it)));
+            now.is_empty() || now != then
+        });
+        match self.earlier.iter().find(|it| it.name == name) {
+            Some(earlier) => earlier.origin.clone(),
+            None if is_modified => MODIFIED.into(),
+            None => self.file.clone(),
+        }
     }
 }
 

@@ -25,11 +25,10 @@ mod volumes;
 pub use files::{Checkout, Entry, FileKind};
 pub use git::Repository;
 pub use https::{Https, route};
-pub use losses::{Loss, keep_secrets};
+pub use losses::{Loss, Running, keep_secrets, load};
 pub use names::{anonymous_volume, directory_volume};
 pub use options::{Mode, Options, PROTECTED, spellings};
 pub use record::completed;
-pub use variables::fallbacks;
 pub use volumes::{ensure_none_is_dropped, ensure_none_is_left};
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,6 +11,12 @@ use crate::stack::{Found, Kind, Stack};
 /// All but the mounts, which the comparison adds.
 pub(super) fn of(work: &Work<'_>, stack: &Stack, checkout: &dyn Checkout) -> StackRecord {
     let file = |whole: &String| {
+        if whole == "-" {
+            return RecordedFile {
+                path: whole.clone(),
+                ..RecordedFile::default()
+            };
+        }
         let path = shown_from(&work.project.directory, whole);
         let earlier = work.before.files.iter().find(|it| it.path == path);
         RecordedFile {
@@ -19,9 +25,8 @@ pub(super) fn of(work: &Work<'_>, stack: &Stack, checkout: &dyn Checkout) -> Sta
             ..RecordedFile::default()
         }
     };
-    let files = work.project.files.iter().filter(|it| *it != "-");
     let mut record = StackRecord {
-        files: files.map(file).collect(),
+        files: work.project.files.iter().map(file).collect(),
         variables: variables::record(work, stack, checkout),
         uploads: work.uploads.iter().map(|it| it.after.clone()).collect(),
         ..StackRecord::default()
@@ -61,7 +66,8 @@ pub fn completed(mut record: StackRecord, stack: &str, found: &Found) -> Option<
         let largest = largest.filter(|it| !it.files.is_empty())?;
         // Git can tell of the files that it tracks.
         largest.files.sort_by_key(|it| it.origin == TRACKED);
-        largest.files.truncate(largest.files.len() / 2);
+        let cut = largest.files.split_off(largest.files.len() / 2);
+        largest.unlisted += cut.iter().filter(|it| !it.path.ends_with('/')).count() as u64;
         largest.is_partial = true;
     }
     Some(record)

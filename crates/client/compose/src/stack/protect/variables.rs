@@ -1,20 +1,20 @@
 //! The variables in a stack's record. It has no values, but says where the running services have them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use api_types::service::{Service, ServiceSpec};
-use api_types::stack_record::{RecordedVariable, StackRecord, TRACKED};
+use api_types::service::ServiceSpec;
+use api_types::stack_record::{RecordedVariable, StackRecord};
 use notation::mounts::DIRECTORY_LABEL;
 
 use super::files::Checkout;
-use super::git::origin;
+use super::git::Origins;
 use super::places::shown_from;
-use super::{Work, mounts};
+use super::{Work, mounts, names};
 use crate::stack::{IMAGE, Stack, full_name};
-use crate::{Fallback, Texts, VariableUse};
+use crate::{Project, Texts, VariableUse};
 
 /// The texts of a spec that a variable may be part of. Their names are stored, and outlast a change of order.
-fn texts(spec: &ServiceSpec) -> Texts {
+pub(super) fn texts(spec: &ServiceSpec) -> Texts {
     let container = (spec.task_template.container_spec.clone()).unwrap_or_default();
     let mut all = Texts::new();
     for variable in &container.env {
@@ -76,39 +76,105 @@ fn keys_of(field: &str) -> &'static [&'static str] {
     }
 }
 
-/// The values that the running services have for the variables of `record`.
-pub fn fallbacks(record: &StackRecord, deployed: &[Service]) -> Vec<Fallback> {
-    let value = |variable: &RecordedVariable| {
-        let service = deployed
-            .iter()
-            .find(|it| it.spec.name == variable.service)?;
-        let text = texts(&service.spec).remove(&variable.field)?;
-        let end = text.len().checked_sub(variable.after as usize)?;
-        Some(Fallback {
-            name: variable.name.clone(),
-            value: text.get(variable.before as usize..end)?.to_owned(),
-            file: variable.file.clone(),
-            is_env_file: variable.is_env_file,
-            is_committed: variable.origin == TRACKED,
-        })
-    };
-    record.variables.iter().filter_map(value).collect()
+/// A checksum of the text around a value.
+fn checksum(before: &str, after: &str) -> u64 {
+    match (before, after) {
+        ("", "") => 0,
+        _ => names::hash(&format!("{before}\0{after}")),
+    }
 }
 
-impl Work<'_> {
-    /// How the enabled services use a variable.
-    pub(super) fn use_of(&self, name: &str) -> Option<&VariableUse> {
-        let is_enabled = |it: &(String, String)| !self.project.disabled.contains_key(&it.0);
-        let used = self.project.inputs.variables.get(name);
-        used.filter(|it| it.keys.iter().any(is_enabled))
+/// The value that a running service has for a variable. After a rollback of that service alone, its text may be another.
+pub(super) fn running_value(
+    variable: &RecordedVariable,
+    texts: &BTreeMap<&String, Texts>,
+) -> Option<String> {
+    if variable.is_empty {
+        return Some(String::new());
+    }
+    let text = texts.get(&variable.service)?.get(&variable.field)?;
+    let (before, rest) = text.split_at_checked(variable.before as usize)?;
+    let (value, after) = rest.split_at_checked(rest.len().checked_sub(variable.after as usize)?)?;
+    (checksum(before, after) == variable.around).then(|| value.to_owned())
+}
+
+/// How the enabled services use a variable.
+pub(super) fn use_of<'a>(project: &'a Project, name: &str) -> Option<&'a VariableUse> {
+    let is_enabled = |it: &(String, String)| !project.disabled.contains_key(&it.0);
+    let used = project.inputs.variables.get(name);
+    used.filter(|it| it.keys.iter().any(is_enabled))
+}
+
+/// Asks Git once for each file of variables.
+pub(super) struct Sources<'a> {
+    project: &'a Project,
+    checkout: &'a dyn Checkout,
+    before: &'a [RecordedVariable],
+    known: BTreeMap<String, Origins<'a>>,
+}
+
+impl<'a> Sources<'a> {
+    pub(super) fn of(
+        project: &'a Project,
+        checkout: &'a dyn Checkout,
+        before: &'a StackRecord,
+    ) -> Self {
+        Sources {
+            project,
+            checkout,
+            before: &before.variables,
+            known: BTreeMap::new(),
+        }
     }
 
-    /// Whether the swarm has supplied the value.
-    pub(super) fn is_supplied(&self, variable: &RecordedVariable) -> bool {
-        self.project.inputs.supplied.iter().any(|it| {
-            (&it.name, &it.file, it.is_env_file)
-                == (&variable.name, &variable.file, variable.is_env_file)
-        })
+    /// The file and the origin, as a record has them. An empty `path` is the client's environment.
+    pub(super) fn get(&mut self, path: &str, name: &str) -> (String, String) {
+        if path.is_empty() {
+            return Default::default();
+        }
+        let file = shown_from(&self.project.directory, path);
+        let origins = self.known.entry(path.into()).or_insert_with(|| {
+            let earlier = self.before.iter().filter(|it| it.file == file);
+            Origins::of(self.checkout, path, earlier.collect())
+        });
+        (file, origins.get(name))
+    }
+}
+
+/// Fills in where a service has the variable's value.
+fn locate(
+    variable: &mut RecordedVariable,
+    used: &VariableUse,
+    project: &Project,
+    texts: &[(&String, Texts)],
+) {
+    let Some(value) = used
+        .value
+        .as_ref()
+        .filter(|it| !it.is_empty() && !used.is_ambiguous)
+    else {
+        return;
+    };
+    let mut places = Vec::new();
+    for (service, texts) in texts {
+        for (field, text) in texts {
+            let Some(around) = text.split_once(value) else {
+                continue;
+            };
+            let has_key =
+                |it: &&(String, String)| it.1.is_empty() || keys_of(field).contains(&it.1.as_str());
+            let users = Vec::from_iter(used.keys.iter().filter(has_key));
+            let is_user = users
+                .iter()
+                .any(|it| full_name(project, &it.0) == **service);
+            let rank = (!is_user, !field.ends_with(&variable.name), text.len());
+            places.extend((!users.is_empty()).then_some((rank, *service, field, around)));
+        }
+    }
+    if let Some((_, service, field, (before, after))) = places.into_iter().min() {
+        (variable.service, variable.field) = (service.clone(), field.clone());
+        (variable.before, variable.after) = (before.len() as u64, after.len() as u64);
+        variable.around = checksum(before, after);
     }
 }
 
@@ -118,83 +184,43 @@ pub(super) fn record(
     stack: &Stack,
     checkout: &dyn Checkout,
 ) -> Vec<RecordedVariable> {
-    let (project, before) = (work.project, &work.before.variables);
+    let (project, mut all) = (work.project, Vec::new());
     let texts = Vec::from_iter(stack.services.iter().map(|it| (&it.name, texts(it))));
-    let of_file = |path: &String| {
-        let file = shown_from(&project.directory, path);
-        let earlier = before.iter().find(|it| it.file == file);
-        RecordedVariable {
-            origin: origin(checkout, path, earlier.map(|it| &it.origin)),
-            file,
-            ..RecordedVariable::default()
-        }
-    };
-    // A kept variable stays what it was, so that the next deploy from a complete checkout changes nothing.
-    let entry = |name: &String, is_env_file: bool, file: &RecordedVariable| {
-        let is_same = |it: &&RecordedVariable| {
-            (&it.name, it.is_env_file) == (name, is_env_file)
-                && (!is_env_file || it.file == file.file)
+    let mut sources = Sources::of(project, checkout, work.before);
+    let mut entry = |name: &String, value: &str, source: &String, is_env_file: bool| {
+        let env_file = if is_env_file { source } else { "" };
+        let mut missing = project.inputs.missing.iter();
+        let kept =
+            missing.find(|it| it.is_kept && it.variable.name == *name && it.env_file == env_file);
+        // A kept variable stays what it was, so that the next deploy from a complete checkout changes nothing.
+        let (file, origin) = match kept.map(|it| &it.variable) {
+            Some(it) if is_env_file => (shown_from(&project.directory, source), it.origin.clone()),
+            Some(it) => (it.file.clone(), it.origin.clone()),
+            None => sources.get(source, name),
         };
-        let kept = before
-            .iter()
-            .filter(is_same)
-            .find(|it| work.is_supplied(it));
-        let from = kept.unwrap_or(file);
         RecordedVariable {
             name: name.clone(),
-            file: from.file.clone(),
-            origin: from.origin.clone(),
+            file,
+            origin,
             is_env_file,
+            is_empty: value.is_empty(),
             ..RecordedVariable::default()
         }
     };
-    // It is not known which of several files has set a variable, so one that another checkout may lack stands for all.
-    let files = project.env_files.iter().map(of_file);
-    let file = (files.min_by_key(|it| it.origin == TRACKED)).unwrap_or_default();
-    let mut all = Vec::new();
     for name in project.inputs.variables.keys() {
-        let Some(used) = work.use_of(name).filter(|it| it.has_effect) else {
-            continue;
-        };
-        let mut variable = match used.is_from_client {
-            true => entry(name, false, &RecordedVariable::default()),
-            false => entry(name, false, &file),
-        };
-        let value = project.environment.get(name).filter(|it| !it.is_empty());
-        let mut places = Vec::new();
-        for (service, texts) in &texts {
-            for (field, text) in texts {
-                let Some((at, value)) = value.and_then(|it| text.find(it).zip(Some(it))) else {
-                    continue;
-                };
-                let has_key = |it: &&(String, String)| {
-                    it.1.is_empty() || keys_of(field).contains(&it.1.as_str())
-                };
-                let users = Vec::from_iter(used.keys.iter().filter(has_key));
-                let is_user = users
-                    .iter()
-                    .any(|it| full_name(project, &it.0) == **service);
-                let rank = (!is_user, !field.ends_with(name.as_str()), text.len());
-                let around = [at, text.len() - at - value.len()].map(|it| it as u64);
-                places.extend((!users.is_empty()).then_some((rank, *service, field, around)));
-            }
+        let used = use_of(project, name).filter(|it| it.has_effect);
+        if let Some((used, value)) = used.and_then(|it| Some((it, it.value.as_ref()?))) {
+            let mut variable = entry(name, value, &used.source, false);
+            locate(&mut variable, used, project, &texts);
+            all.push(variable);
         }
-        if let Some((_, service, field, [before, after])) = places.into_iter().min() {
-            (variable.service, variable.field) = (service.clone(), field.clone());
-            (variable.before, variable.after) = (before, after);
-        }
-        all.push(variable);
     }
-    for (path, names) in &project.inputs.env_files {
-        let file = of_file(path);
-        let mut seen = BTreeSet::new();
-        for (name, service) in names.iter().filter(|it| !it.1.is_empty()) {
-            all.extend(seen.insert(name).then(|| RecordedVariable {
-                service: full_name(project, service),
-                field: format!("Env.{name}"),
-                ..entry(name, true, &file)
-            }));
-        }
+    for (path, used) in &project.inputs.env_files {
+        all.extend(used.users.iter().map(|(name, service)| RecordedVariable {
+            service: full_name(project, service),
+            field: format!("Env.{name}"),
+            ..entry(name, &used.values[name], path, true)
+        }));
     }
     all
 }

@@ -30,6 +30,18 @@ fn data_is_carried_to_the_volume_that_takes_its_place() {
         ("db /d", "pg /d", "app_db.at.d", "app_pg.at.d"),
         ("db named:/d", "db /d", "app_named", "app_db.at.d"),
         (
+            "db named:/d/x",
+            "db named:/d /d/x",
+            "app_named",
+            "app_db.at.d.x",
+        ),
+        (
+            "db ./x:/x ./x/a:/d",
+            "db ./x:/x other:/d",
+            "--path a app_dir.x",
+            "app_other",
+        ),
+        (
             "db ./pg:/pg/data",
             "db named:/pg",
             "--prefix data app_dir.pg",
@@ -106,10 +118,12 @@ fn what_a_commit_plainly_changes_or_removes_is_not_a_loss() {
         ("db named:/d", "pg named:/d"),
         ("db named:/d", "db named:/e"),
         ("db named:/d", "db named:/d other:/e"),
+        ("db named:/d", "db named:/e other:/d"),
         ("db named:/d other:/e", "db named:/e other:/d"),
         ("db named:/d; cache other:/d", "db named:/d"),
         ("db named:/d other:/e", "db named:/d"),
         ("db ./x:/d", "db ./x:/d ./x/y:/d/y"),
+        ("a ./x/a:/d/a; b ./x:/d", "a ./x:/d; b ./x:/d; c other:/e"),
         ("db ./x:/d", "a ./x/a:/d; b ./x/b:/d"),
         ("a named:/d; b named:/d", "a named:/d; c other:/d"),
     ] {

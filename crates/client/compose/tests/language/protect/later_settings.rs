@@ -88,6 +88,94 @@ fn without_a_record_a_missing_variable_opens_no_port() {
 }
 
 #[test]
+fn a_port_opens_only_as_its_file_asks() {
+    let private = "={services: {web: {ports: !override ['127.0.0.1:8000:80']}}}";
+    let public = "web: {image: i, ports: ['8000:80']}";
+    for has_record in [true, false] {
+        let mut swarm = Swarm::with(&[&format!("compose.override.yaml{private}")]);
+        (swarm.deploy(public, "--protect -c=compose.yaml -c=compose.override.yaml")).unwrap();
+        swarm.facts.swarm.record.take_if(|_| !has_record);
+        let refusal = swarm.deploy(public, "").unwrap_err();
+        has(&refusal, "`-c compose.yaml -c compose.override.yaml`");
+        assert_eq!(refusal.contains("as *:8000"), has_record, "{refusal}");
+    }
+    let bound = |name: &str, ports: &str| {
+        format!("{name}: {{image: i, environment: ['A=${{A:-a}}'], ports: [{ports}]}}")
+    };
+    for (name, ports, is_refused) in [
+        ("web", "'${BIND:-0.0.0.0}:9000:80'", true),
+        ("www", "'${BIND:-0.0.0.0}:8000:80'", true),
+        ("www", "'${BIND:-0.0.0.0}:9000:80'", false),
+        ("web", "'${BIND:-0.0.0.0}:8000:81'", false),
+        ("web", "'${BIND:-0.0.0.0}:8000:80/udp'", false),
+        ("web", "'${BIND:-127.0.0.1}:8000:80'", false),
+        ("web", "'${NEW:-0.0.0.0}:8000:80'", false),
+    ] {
+        let mut swarm = deployed(
+            &["!.env=BIND=127.0.0.2\nA=b"],
+            &bound("web", "'${BIND:-0.0.0.0}:8000:80'"),
+        );
+        swarm.check_out(&[]);
+        let outcome = swarm.deploy(&bound(name, ports), "--accept=.env");
+        assert_eq!(outcome.is_err(), is_refused, "{name} {ports}: {outcome:?}");
+    }
+}
+
+#[test]
+fn a_secret_from_a_variable_is_kept_with_its_file() {
+    let web = "web: {image: i, secrets: [word]}";
+    let mut swarm = deployed(&["!.env=WORD=w", "token=t"], web);
+    swarm.deploy(web, "").unwrap();
+    swarm.check_out(&["token=t"]);
+    has(
+        &swarm.deploy(web, "--keep=other").unwrap_err(),
+        "`--keep WORD`",
+    );
+    for name in ["WORD", ".env"] {
+        swarm.deploy(web, &format!("--keep={name}")).unwrap();
+        assert_eq!(swarm.mounts("web"), ["word [w]"]);
+    }
+}
+
+#[test]
+fn only_what_an_option_names_is_uploaded_of_gits_own_and_ignored_files() {
+    let web = service("web", "'./site:/www:ro'");
+    let mut swarm = Swarm::with(&[
+        "site/a=1",
+        "?site/.git/config=2",
+        "!site/x/b=3",
+        "!site/x/c=4",
+    ]);
+    swarm.disk.ignored.insert("/ann/app/site/x".into());
+    let refusal = swarm
+        .deploy(&web, "--protect --upload=site/x/b")
+        .unwrap_err();
+    has(&refusal, "Git ignores ./site/x/c,");
+    swarm.deploy(&web, "--protect --upload=site/x").unwrap();
+    assert_eq!(swarm.mounts("web"), ["/www [/ a=1 x/ x/b=3 x/c=4]"]);
+}
+
+#[test]
+fn without_git_a_link_or_the_home_directory_needs_an_option() {
+    for (source, is_refused) in [
+        ("./link", true),
+        ("~/key", true),
+        ("../key", false),
+        ("./inner", false),
+    ] {
+        let mut swarm = Swarm::with(&["../key=1", "link=", "inner=", "a=1"]);
+        swarm.disk.git = None;
+        let links = [
+            ("/ann/app/link", "/ann/key"),
+            ("/ann/app/inner", "/ann/app/a"),
+        ];
+        swarm.disk.links = links.map(|it| (it.0.into(), it.1.into())).into();
+        let outcome = swarm.deploy(&service("web", &format!("'{source}:/k:ro'")), "--protect");
+        assert_eq!(outcome.is_err(), is_refused, "{source}: {outcome:?}");
+    }
+}
+
+#[test]
 fn a_second_file_is_not_forgotten() {
     let (web, more) = (
         "web: {image: i}",
@@ -101,12 +189,17 @@ fn a_second_file_is_not_forgotten() {
         swarm
     };
     let mut swarm = start("prod.yaml");
-    for flags in ["", "-c=compose.yaml"] {
+    let others = [
+        "-c=compose.yaml -c=next.yaml",
+        "-c=prod.yaml -c=compose.yaml",
+    ];
+    for flags in ["", "-c=compose.yaml"].into_iter().chain(others) {
         has(
             &swarm.deploy(web, flags).unwrap_err(),
             "`-c compose.yaml -c prod.yaml`",
         );
     }
+    swarm.check_out(&[&format!("next.yaml{more}")]);
     swarm.deploy(web, "-c=compose.yaml -c=next.yaml").unwrap();
     has(
         &swarm.said,
@@ -117,6 +210,173 @@ fn a_second_file_is_not_forgotten() {
         swarm.check_out(&[]);
         assert_eq!(swarm.deploy(web, "").is_err(), is_lost);
     }
+    // Where Git was never used, only a rename is plain.
+    let mut swarm = Swarm::with(&[&format!("prod.yaml{more}")]);
+    swarm.disk.git = None;
+    (swarm.deploy(web, "--protect -c=compose.yaml -c=prod.yaml")).unwrap();
+    swarm.check_out(&[&format!("next.yaml{more}")]);
+    swarm.disk.git = None;
+    has(&swarm.deploy(web, "").unwrap_err(), "./prod.yaml");
+    swarm.deploy(web, "-c=compose.yaml -c=next.yaml").unwrap();
+}
+
+#[test]
+fn an_untracked_file_outlasts_another_shape_of_its_mount() {
+    let laptop = ["conf/a=1", "!conf/key=k", "!key.pem=p"];
+    for (before, after, clone, lacks) in [
+        (
+            "'./conf/key:/c/key:ro'",
+            "'./conf:/c:ro'",
+            "conf/a=1",
+            "./conf/key",
+        ),
+        (
+            "'./key.pem:/c/key.pem:ro'",
+            "'./tls:/c:ro'",
+            "conf/a=1",
+            "./tls/key.pem",
+        ),
+        ("'./conf:/c:ro'", "'./etc:/e:ro'", "etc/a=1", "./etc/key"),
+    ] {
+        let mut swarm = Swarm::with(&laptop);
+        let include = if before.contains("conf:") {
+            "--upload=conf/key"
+        } else {
+            ""
+        };
+        (swarm.deploy(&service("web", before), &format!("--protect {include}"))).unwrap();
+        swarm.check_out(&[clone]);
+        let refusal = swarm.deploy(&service("web", after), "").unwrap_err();
+        has(
+            &refusal,
+            &format!("this checkout lacks {lacks}, which the running"),
+        );
+        swarm.check_out(&[clone, &format!("!{}=k", &lacks[2..])]);
+        swarm.deploy(&service("web", after), "").unwrap();
+    }
+    let mut swarm = Swarm::with(&["conf/a=1", "?conf/key=k"]);
+    (swarm.deploy(&service("web", "'./conf:/c:ro'"), "--protect")).unwrap();
+    swarm.check_out(&["www/index=1"]);
+    swarm.deploy(&service("web", "'./www:/w:ro'"), "").unwrap();
+    has(&swarm.said, "Uploads: ./conf (gone)");
+}
+
+#[test]
+fn an_untracked_file_does_not_become_empty_or_a_directory() {
+    for (volume, kept, had) in [
+        ("'./conf/key:/k:ro'", "conf/key", "/k [=k]"),
+        ("'./conf:/k:ro'", "conf", "/k [/ a=1 key=k]"),
+        ("./conf:/k", "conf", "/k [a=1 key=k]"),
+    ] {
+        for instead in ["?conf/key=", "?conf/key/"] {
+            let (mut swarm, web) = (
+                Swarm::with(&["conf/a=1", "?conf/key=k"]),
+                service("web", volume),
+            );
+            swarm.deploy(&web, "--protect --upload=conf/key").unwrap();
+            swarm.check_out(&["conf/a=1", instead]);
+            has(&swarm.deploy(&web, "").unwrap_err(), "lacks ./conf/key,");
+            swarm.deploy(&web, &format!("--keep={kept}")).unwrap();
+            assert_eq!(swarm.mounts("web").pop().unwrap(), had, "{instead}");
+        }
+    }
+}
+
+#[test]
+fn a_commit_may_delete_the_last_file_of_a_directory_but_not_a_mounted_file() {
+    let web = service("web", "'./plugins:/p:ro'");
+    let mut swarm = deployed(&["plugins/a=1"], &web);
+    swarm.check_out(&[]);
+    swarm.deploy(&web, "--keep=plugins").unwrap();
+    assert_eq!(swarm.mounts("web"), ["/p [/]"]);
+    let web = service("web", "'./a.conf:/a:ro'");
+    let mut swarm = deployed(&["a.conf=1"], &web);
+    swarm.check_out(&[]);
+    has(&swarm.deploy(&web, "").unwrap_err(), "lacks ./a.conf");
+}
+
+#[test]
+fn empty_accepts_no_loss_of_a_setting_in_a_volume() {
+    let db = service("db", "./data:/d");
+    let mut swarm = Swarm::with(&["data/a=1", "!data/key=k"]);
+    swarm.deploy(&db, "--protect --upload=data/key").unwrap();
+    for clone in [&["data/a-", "!data/key=k"][..], &["data/a=1"]] {
+        swarm.check_out(clone);
+        has(
+            &swarm.deploy(&db, "--empty=data").unwrap_err(),
+            "this checkout lacks",
+        );
+    }
+}
+
+#[test]
+fn a_placeholder_that_a_local_run_has_filled_stays_data() {
+    let db = service("db", "./data:/d");
+    let mut swarm = deployed(&["data/users="], &db);
+    swarm.edit("data/users", "local");
+    for has_git in [true, false] {
+        swarm.disk.git.take_if(|_| !has_git);
+        swarm.deploy(&db, "--keep=data").unwrap();
+        assert_eq!(swarm.mounts("db")[1], "/d [users=]");
+    }
+    swarm.check_out(&["data/users=committed"]);
+    swarm.deploy(&db, "").unwrap();
+    assert_eq!(swarm.mounts("db")[1], "/d [users=committed]");
+}
+
+#[test]
+fn a_new_template_does_not_upload_its_ignored_copy_unasked() {
+    let web = service("web", "./www:/w");
+    let mut swarm = deployed(&["www/a.example=1", "!www/a=2", "!www/pass=3"], &web);
+    swarm.check_out(&[
+        "www/a.example=1",
+        "!www/a=2",
+        "www/pass.example=4",
+        "!www/pass=3",
+    ]);
+    has(
+        &swarm.deploy(&web, "").unwrap_err(),
+        "Git ignores ./www/pass,",
+    );
+    swarm.deploy(&web, "--omit=www/pass").unwrap();
+    assert_eq!(
+        swarm.mounts("web")[1],
+        "/w [a=2 a.example=1 pass.example=4]"
+    );
+    has(&swarm.said, "; without pass");
+}
+
+#[test]
+fn after_an_error_of_git_nothing_outside_of_the_project_is_uploaded() {
+    let mut swarm = Swarm::with(&["../sibling.txt=1"]);
+    swarm.disk.error = Some("dubious ownership".into());
+    let refusal = swarm.deploy(&service("web", "'../sibling.txt:/s:ro'"), "--protect");
+    has(&refusal.unwrap_err(), "not among the project's files");
+}
+
+#[test]
+fn a_record_that_was_cut_still_tells_new_and_missing_files() {
+    let web = service("web", "'./www:/w:ro'");
+    let tracked = (0..3000).map(|it| format!("www/page-{it:030}=1"));
+    let all = Vec::from_iter(tracked.chain((0..40).map(|it| format!("?www/built-{it}=1"))));
+    let all = Vec::from_iter(all.iter().map(String::as_str));
+    let mut swarm = deployed(&all, &web);
+    assert!(swarm.facts.swarm.record.as_ref().unwrap().uploads[0].is_partial);
+    swarm.check_out(&[&all[..], &["!www/pass=1"]].concat());
+    has(
+        &swarm.deploy(&web, "").unwrap_err(),
+        "Git ignores ./www/pass,",
+    );
+    swarm.check_out(&all);
+    swarm.disk.git = None;
+    swarm
+        .disk
+        .files
+        .remove(&format!("/ann/app/www/page-{:030}", 2999));
+    has(
+        &swarm.deploy(&web, "").unwrap_err(),
+        "this checkout lacks ./www,",
+    );
 }
 
 #[test]

@@ -19,6 +19,8 @@ pub(super) struct Disk {
     /// `None` without Git.
     pub(super) git: Option<Repository>,
     pub(super) ignored: BTreeSet<String>,
+    /// What Git has for the files that were changed since.
+    pub(super) committed: Texts,
     /// Where links lead.
     pub(super) links: Texts,
     /// What Git says instead of an answer.
@@ -71,6 +73,11 @@ impl Checkout for Disk {
     fn ignored(&self, paths: &[String]) -> Result<BTreeSet<String>, String> {
         let paths = paths.iter().filter(|it| self.ignored.contains(*it));
         Ok(paths.cloned().collect())
+    }
+
+    fn committed(&self, path: &str) -> Result<Vec<u8>, String> {
+        let text = self.committed.get(path).or(self.files.get(path));
+        Ok(text.cloned().unwrap_or_default().into_bytes())
     }
 
     fn pack(&self, entries: &[Entry]) -> Result<(Vec<u8>, usize), String> {
@@ -137,6 +144,14 @@ impl Swarm {
         self.disk.git = Some(git);
     }
 
+    /// Changes a tracked file without a commit.
+    pub(super) fn edit(&mut self, path: &str, text: &str) {
+        let committed = self.disk.files.insert(absolute(path), text.into()).unwrap();
+        let empty = &mut self.disk.git.as_mut().unwrap().empty;
+        empty.extend(committed.is_empty().then(|| absolute(path)));
+        self.disk.committed.insert(absolute(path), committed);
+    }
+
     /// Stores the secrets as a deploy and the leader do, and gives the services their versions.
     fn store_secrets(&mut self, stack: &mut Stack) -> Found {
         let mut found = Found::default();
@@ -184,7 +199,10 @@ impl Swarm {
     /// `services` and `flags` are as in a file and on the command line. Returns the refusals.
     pub(super) fn deploy(&mut self, services: &str, flags: &str) -> Result<(), String> {
         let volumes = "{named: {}, other: {}, memory: {driver_opts: {type: tmpfs, device: tmpfs}}, outer: {external: true}, bound: {driver_opts: {type: none, o: bind, device: /srv}}}";
-        let secrets = "{token: {file: ./token}}";
+        let secrets = match services.contains("[word]") {
+            true => "{word: {environment: WORD}}",
+            false => "{token: {file: ./token}}",
+        };
         let secrets = if services.contains("secrets:") {
             secrets
         } else {
@@ -195,8 +213,6 @@ impl Swarm {
         let (files, given) = (self.disk.files.clone(), options(flags));
         let kept = protect::spellings(&given.keep);
         let record = self.facts.swarm.record.clone().unwrap_or_default();
-        let mut fallbacks = protect::fallbacks(&record, &self.facts.deployed);
-        fallbacks.retain(|it| kept.contains(&it.name) || kept.contains(&it.file));
         let named = flags.split(' ').filter_map(|it| it.strip_prefix("-c="));
         let loading = compose::Options {
             working_directory: "/ann/app".into(),
@@ -205,10 +221,20 @@ impl Swarm {
             name: Some("app".into()),
             is_stack: true,
             is_protected: true,
-            fallbacks,
+            env_files: flags
+                .split(' ')
+                .filter_map(|it| it.strip_prefix("--env-file="))
+                .map(str::to_owned)
+                .collect(),
             ..compose::Options::default()
         };
-        let mut project = compose::load(&loading, &files)
+        let running = protect::Running {
+            record: &record,
+            deployed: &self.facts.deployed,
+            keep: &Vec::from_iter(given.keep.clone()),
+            accept: &Vec::from_iter(given.accept.clone()),
+        };
+        let mut project = protect::load(loading, &files, &running, |_| &self.disk)
             .map_err(|it| it.to_string())?
             .project;
         refused(
@@ -331,7 +357,7 @@ fn options(flags: &str) -> Options {
             ("--omit", path) => drop(options.omit.insert(path.into())),
             ("--keep", name) => drop(options.keep.insert(name.into())),
             ("--accept", name) => drop(options.accept.insert(name.into())),
-            ("-c", _) => {}
+            ("-c" | "--env-file", _) => {}
             _ => panic!("there is no flag {flag}"),
         }
     }

@@ -1,14 +1,14 @@
 //! What Git, the options and the running services say about the source of a bind.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::mount::Mount;
 use api_types::service::ServiceSpec;
-use api_types::stack_record::{RecordedFile, RecordedUpload, UNTRACKED};
-use notation::mounts::ARCHIVE_MODE;
+use api_types::stack_record::{RecordedFile, RecordedUpload, TRACKED, UNTRACKED};
+use notation::mounts::{ARCHIVE_MODE, WRITABLE_FILE};
 
 use super::Binds;
-use crate::stack::protect::files::Source;
+use crate::stack::protect::files::{Source, inside};
 use crate::stack::protect::places::{BindSource, below, quoted, shown_from};
 use crate::stack::protect::{mounts, names};
 use crate::stack::secrets_and_configs::is_version_of;
@@ -77,10 +77,15 @@ impl<'a, 'w> Binds<'a, 'w> {
             .collect()
     }
 
-    /// Whether the label may have had no room for an untracked file that the services have of `place`.
-    pub(super) fn has_full_label(&self, place: &BindSource) -> bool {
-        let mut running = self.running(place).into_iter();
-        running.any(|it| remembered(Some(it.spec), UNTRACKED_LABEL).len() == MAX_REMEMBERED)
+    /// Whether `earlier` may lack an untracked file that the services have. A record lists those first.
+    pub(super) fn may_omit_untracked(&self, place: &BindSource, earlier: &RecordedUpload) -> bool {
+        let is_full =
+            |it: &Running<'_>| remembered(Some(it.spec), UNTRACKED_LABEL).len() == MAX_REMEMBERED;
+        earlier.is_partial
+            && match earlier.unlisted {
+                0 => self.running(place).iter().any(is_full),
+                _ => earlier.files.iter().all(|it| it.origin != TRACKED),
+            }
     }
 
     /// Whether a service has been deployed without `place`.
@@ -122,7 +127,8 @@ impl<'a, 'w> Binds<'a, 'w> {
                     has_secret(&running, it) && it.files.iter().all(|file| !file.path.is_empty())
                 }
             };
-            return recorded.iter().find(is_same).cloned();
+            let same = recorded.iter().find(is_same).cloned();
+            return same.or_else(|| self.reshaped(spec, bind, place));
         }
         if let Some(upload) = recorded.iter().find(|it| has_secret(&running, it)) {
             return Some(upload.clone());
@@ -145,6 +151,60 @@ impl<'a, 'w> Binds<'a, 'w> {
             is_partial: true,
             ..RecordedUpload::default()
         })
+    }
+
+    /// For a source that is new, the files that the services have by mounts of another shape, and that Git does not track.
+    fn reshaped(
+        &self,
+        spec: &ServiceSpec,
+        bind: &Mount,
+        place: &BindSource,
+    ) -> Option<RecordedUpload> {
+        let (mut files, mut renamed) = (BTreeMap::new(), None);
+        for old in &self.work.before.uploads {
+            let own = self
+                .archives()
+                .filter(|it| it.spec.name == spec.name && *it.secret == old.secret);
+            let targets = Vec::from_iter(
+                own.filter(|_| !self.sources.contains(&old.source))
+                    .map(|it| it.target),
+            );
+            for file in old
+                .files
+                .iter()
+                .filter(|it| it.origin != TRACKED && !it.path.ends_with('/'))
+            {
+                let on_disk = (inside(&old.source, &file.path), &place.shown);
+                let in_task = targets
+                    .iter()
+                    .map(|it| (inside(it, &file.path), &bind.target));
+                let mut places = [on_disk].into_iter().chain(in_task);
+                let path = places.find_map(|(path, outer)| Some(below(&path, outer)?.to_owned()));
+                files.extend(path.map(|path| {
+                    (
+                        path.clone(),
+                        RecordedFile {
+                            path,
+                            ..file.clone()
+                        },
+                    )
+                }));
+            }
+            let is_alike = || match self.kind(place) {
+                Ok(None) => bind.read_only,
+                _ => (self.tracked(place).ok().flatten())
+                    .is_some_and(|all| old.files.iter().any(|it| all.contains(&it.path))),
+            };
+            if !targets.is_empty() && old.files.iter().all(|it| !it.path.is_empty()) && is_alike() {
+                renamed.get_or_insert(old);
+            }
+        }
+        let gathered = (!files.is_empty()).then(|| RecordedUpload {
+            source: place.shown.clone(),
+            files: files.into_values().collect(),
+            ..RecordedUpload::default()
+        });
+        gathered.or(renamed.cloned())
     }
 
     /// The files at or below `place` that Git tracks, relative to it. `None` without Git.
@@ -171,7 +231,8 @@ impl<'a, 'w> Binds<'a, 'w> {
             Vec::from_iter(inner.filter(|it| !it.starts_with("..")).map(str::to_owned))
         };
         let mut included = inner(&options.included);
-        if earlier.is_some_and(|it| it.is_partial) && self.has_full_label(place) {
+        // Without a record, nothing tells the new files from those that must stay.
+        if earlier.is_some_and(|it| it.unlisted == 0 && self.may_omit_untracked(place, it)) {
             included.push(String::new());
         }
         // A user may have restricted the directory or the file, but hardly both.
@@ -181,9 +242,29 @@ impl<'a, 'w> Binds<'a, 'w> {
             umask &= !mode.unwrap_or_default();
         }
         let files = earlier.into_iter().flat_map(|it| &it.files);
+        let (path, seeded) = (
+            self.checkout.real(&place.path)?,
+            files.clone().filter(|it| it.mode & WRITABLE_FILE != 0),
+        );
+        let mut placeholders = BTreeSet::from_iter(seeded.map(|it| it.path.clone()));
+        if let Ok(Some(git)) = self.checkout.repository() {
+            let empty = git
+                .empty
+                .iter()
+                .filter_map(|it| below(it, &path).map(str::to_owned));
+            let is_setting = |path: &String| {
+                let is_listed = |it: &RecordedUpload| {
+                    it.is_partial || it.files.iter().any(|it| it.path == *path)
+                };
+                !placeholders.contains(path) && earlier.is_some_and(is_listed)
+            };
+            placeholders = empty.filter(|it| !is_setting(it)).collect();
+        }
         Ok(Source {
             checkout: self.checkout,
-            path: self.checkout.real(&place.path)?,
+            path,
+            placeholders,
+            is_later: !self.work.facts.deployed.is_empty(),
             tracked,
             uploaded: files.map(|it| it.path.clone()).collect(),
             included,
@@ -201,8 +282,11 @@ impl<'a, 'w> Binds<'a, 'w> {
             shown_from(&directory, &path) != shown_from(&self.work.project.directory, &place.path);
         let is_outside = match self.checkout.repository() {
             Ok(Some(git)) => below(&path, &git.root).is_none(),
+            Err(_) => below(&path, &directory).is_none(),
             // Nothing says where the project begins.
-            _ => below(&path, &directory).is_none() && (is_link || !place.shown.starts_with('.')),
+            Ok(None) => {
+                below(&path, &directory).is_none() && (is_link || !place.shown.starts_with('.'))
+            }
         };
         let shown = if is_link {
             shown_from(&directory, &path)

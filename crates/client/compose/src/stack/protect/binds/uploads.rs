@@ -12,7 +12,6 @@ use notation::mounts::{
     ARCHIVE_MODE, KEPT_FILES_LABEL, MAX_ARCHIVE_BYTES, MAX_PACKED_BYTES, WRITABLE_DIRECTORY,
     WRITABLE_FILE,
 };
-use sha2::{Digest, Sha256};
 
 use super::sources::{ABSENT_LABEL, UNTRACKED_LABEL, remember};
 use super::{Binds, looks_like_file};
@@ -23,10 +22,10 @@ use crate::stack::protect::places::{BindSource, quoted};
 use crate::stack::protect::{Decision, container, names, volumes};
 use crate::stack::{Kind, WantedSecretOrConfig, labelled};
 
-/// The bytes of a file's SHA-256 that the record has. They only tell one version of it from the next.
-const DIGEST_BYTES: usize = 9;
 /// The files that stay behind, and that a warning names.
 const MAX_NAMED: usize = 3;
+/// The flags that a message spells out.
+const MAX_FLAGS: usize = 32;
 
 /// An archive that is ready to be stored.
 #[derive(Clone, Default)]
@@ -54,7 +53,29 @@ fn directory(path: &str, mode: u32) -> Entry {
 /// The flag once for each path.
 fn flags(flag: &str, place: &BindSource, paths: &[String]) -> String {
     let one = |path: &String| format!("{flag} {}", quoted(&inside(&place.shown, path)));
-    Vec::from_iter(paths.iter().take(32).map(one)).join(" ")
+    Vec::from_iter(paths.iter().take(MAX_FLAGS).map(one)).join(" ")
+}
+
+fn ensure_none_is_ignored(place: &BindSource, found: &Found) -> Result<(), String> {
+    let included = match found.ignored.len() {
+        0 => return Ok(()),
+        1..=MAX_FLAGS => &found.ignored[..],
+        _ => &[String::new()],
+    };
+    Err(format!(
+        "Git ignores {}, which the service would now get: leave that out with `{}`; or include it with `{}`",
+        listed(found.ignored.iter().map(|it| inside(&place.shown, it))),
+        flags("--omit", place, &found.ignored),
+        flags("--upload", place, included)
+    ))
+}
+
+/// What a row of the table says about the paths of `--omit`.
+fn omitted(source: &Source<'_>) -> String {
+    match listed(&source.omitted) {
+        paths if paths.is_empty() => paths,
+        paths => format!("; without {paths}"),
+    }
 }
 
 /// The files and the empty directories among `entries`.
@@ -83,7 +104,7 @@ fn listing(
                     .get(&entry.path)
                     .map_or_else(String::new, |it| (*it).clone()),
             },
-            digest: BASE64_STANDARD.encode(&Sha256::digest(&entry.data)[..DIGEST_BYTES]),
+            digest: files::digest(&entry.data),
             mode: entry.mode,
         }),
     };
@@ -105,6 +126,7 @@ impl Binds<'_, '_> {
         let earlier = self.earlier(spec, bind, place);
         let source = self.source(place, earlier.as_ref(), self.tracked(place)?)?;
         let (found, has_git) = (source.mixed()?, source.tracked.is_some());
+        ensure_none_is_ignored(place, &found)?;
         let was_left = |path: &&String| earlier.as_ref().is_some_and(|it| it.left.contains(path));
         let left = Vec::from_iter(found.left.iter().filter(|it| !was_left(it)).cloned());
         let named = left[..left.len().min(MAX_NAMED)].join(", ");
@@ -174,8 +196,11 @@ impl Binds<'_, '_> {
             );
             self.work.warn(spec, "volumes", why);
         }
+        // `--empty` has ended an upload of all of it.
+        let earlier = earlier.filter(|_| !is_decided || self.exists(root));
         let packed = self.pack(place, &source, earlier, found, None)?;
-        self.refer(spec, bind, place, &packed, ", read-only over the volume");
+        let detail = format!(", read-only over the volume{}", omitted(&source));
+        self.refer(spec, bind, place, &packed, &detail);
         Ok(packed)
     }
 
@@ -205,14 +230,7 @@ impl Binds<'_, '_> {
         let mut found = source.whole(&Vec::from_iter(
             data.filter(|it| !it.is_empty()).map(str::to_owned),
         ))?;
-        if !found.ignored.is_empty() {
-            return Err(format!(
-                "Git ignores {}, which the service would now get: leave that out with `{}`; or include it with `{}`",
-                listed(found.ignored.iter().map(|it| inside(&place.shown, it))),
-                flags("--omit", place, &found.ignored),
-                flags("--upload", place, &found.ignored)
-            ));
-        }
+        ensure_none_is_ignored(place, &found)?;
         let is_file =
             source.uploaded.contains("") || source.tracked.iter().any(|it| it.contains(""));
         let was_directory = self.was_absent(spec, place) && self.had_files(spec, &bind.target);
@@ -223,9 +241,11 @@ impl Binds<'_, '_> {
             found.entries.push(directory("", 0o755));
         }
         let is_gone = kind.is_none() && !self.was_absent(spec, place);
+        let earlier = earlier.filter(|_| kind.is_some() || !self.may_be_empty(place));
         let packed = self.pack(place, &source, earlier, found, Some((outside, is_gone)))?;
         let was = self.work.deployed_mount(spec, &bind.target);
         let mut detail = format!(", read-only{}", was.map(volumes::was).unwrap_or_default());
+        detail += &omitted(&source);
         let (destination, _) = self.destination(place)?;
         if destination != place.shown {
             detail += &format!("; from {destination}");
@@ -260,11 +280,12 @@ impl Binds<'_, '_> {
         let is_unlisted = |it: &RecordedUpload| {
             it.is_partial
                 && (source.tracked.is_none()
-                    || self.has_full_label(place)
+                    || self.may_omit_untracked(place, it)
                     || lacks.keys().any(|path| !source.uploaded.contains(path)))
         };
         let stored = stored.filter(|it| !lacks.is_empty() || (!is_whole && is_unlisted(it)));
         let (mut kept, mut version) = (Vec::new(), None);
+        let is_gone = is_gone || (lacks.contains_key("") && source.uploaded.contains(""));
         match stored {
             // The leader cannot add what nobody can name.
             Some(it) if is_gone || is_unlisted(it) || !self.work.facts.swarm.keeps_records => {
@@ -287,6 +308,11 @@ impl Binds<'_, '_> {
             }
             None => {}
         }
+        // The checkout may have an empty file or a directory in the place of one that is kept.
+        let kept_paths = Vec::from_iter(kept.iter().map(|it| it.path.clone()));
+        found
+            .entries
+            .retain(|it| !files::is_within(&it.path, &kept_paths));
         let mode = if is_whole { 0o755 } else { WRITABLE_DIRECTORY };
         for path in kept.iter().map(|it| &it.path) {
             for parent in path.match_indices('/').map(|(end, _)| &path[..end]) {
@@ -323,6 +349,7 @@ impl Binds<'_, '_> {
         if let Some(stored) = stored.filter(|_| version.is_some()) {
             (after.files, after.is_partial, after.is_merged) =
                 (stored.files.clone(), stored.is_partial, stored.is_merged);
+            after.unlisted = stored.unlisted;
         } else if let Some(own) = own
             .filter(is_same)
             .filter(|it| it.is_merged || after.is_merged)

@@ -78,6 +78,20 @@ fn export(from: &Part, prefix: &str) -> Option<String> {
     }
 }
 
+/// The services that write to the data.
+pub(super) fn writers(running: &[Use], replacements: &[&Replacement<'_>]) -> Vec<String> {
+    let writes = |it: &&Use| {
+        let mut sources = replacements.iter().map(|it| it.old);
+        it.is_writable
+            && sources.any(|old| {
+                it.part.store == old.part.store
+                    && (it.part.volume().is_some() || it.service == old.service)
+            })
+    };
+    let writers = running.iter().filter(writes).map(|it| it.service.clone());
+    Vec::from_iter(BTreeSet::from_iter(writers))
+}
+
 /// How to copy the data of all `replacements`, which lead to one volume.
 pub(super) fn way(
     work: &Work<'_>,
@@ -127,16 +141,7 @@ pub(super) fn way(
         return (running.contains(old))
             .then(|| format!("to carry it over, stop its writes, and run {commands}"));
     };
-    let writes = |it: &&Use| {
-        let mut sources = replacements.iter().map(|it| it.old);
-        it.is_writable
-            && sources.any(|old| {
-                it.part.store == old.part.store
-                    && (it.part.volume().is_some() || it.service == old.service)
-            })
-    };
-    let writers = BTreeSet::from_iter(running.iter().filter(writes).map(|it| it.service.as_str()));
-    let writers = Vec::from_iter(writers).join(" ");
+    let writers = writers(running, replacements).join(" ");
     commands.extend((!writers.is_empty()).then(|| format!("`starling service stop {writers}`")));
     commands.extend(pipes);
     Some(format!("to carry it over, run {}", commands.join(" and ")))

@@ -82,6 +82,17 @@ pub(super) fn list(work: &Work<'_>, stack: &Stack, after: &StackRecord) -> Vec<S
     for upload in &work.uploads {
         add("Files".into(), of_upload(upload));
     }
+    let is_gone = |source: &&String| !after.uploads.iter().any(|it| it.source == **source);
+    let gone = work
+        .before
+        .uploads
+        .iter()
+        .map(|it| &it.source)
+        .filter(is_gone);
+    add(
+        "Uploads".into(),
+        gone.map(|it| named((it, "gone"))).collect(),
+    );
     for new in &stack.services {
         let Some(old) = work.deployed(new) else {
             continue;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::stack_record::StackRecord;
 
 use super::carry::{self, Target};
-use super::mounts::{Part, Store, Use, reaches, seen, uses};
+use super::mounts::{Part, Store, Use, paths, seen, uses};
 use super::{Loss, listed};
 use crate::Warning;
 use crate::paths::join;
@@ -237,6 +237,19 @@ impl<'a> Sides<'a> {
         !self.exists(new) || (is_in_use && !had_a_part)
     }
 
+    /// Whether the service that had `part` at the path of `new` still has it there, or plainly gets it at another path.
+    /// A volume that the file does not name is not plainly meant to take its place.
+    fn stays_or_moves(&self, part: &Part, new: &Use) -> bool {
+        let before = paths(self.running(), &new.service, part);
+        let is_anonymous = new.part.volume().is_none_or(|it| it.contains(".at."));
+        let has_moved = || {
+            paths(&self.after, &new.service, part)
+                .iter()
+                .any(|it| !before.contains(it))
+        };
+        new.part == *part || ((!is_anonymous || self.was_mounted(&new.part)) && has_moved())
+    }
+
     /// The data whose place each new mount takes: what its service had at that path, else what falls out of use at a
     /// path like it, else anything that falls out of use.
     fn replacements(&self) -> Vec<Replacement<'_>> {
@@ -248,8 +261,7 @@ impl<'a> Sides<'a> {
             let own = seen(self.running(), &new.service, &new.target);
             let own = own.filter(|(old, part)| {
                 // A bind that only lies around the path was read, not filled, by the service.
-                (old.target == new.target || old.is_writable)
-                    && !reaches(&self.after, &new.service, part)
+                (old.target == new.target || old.is_writable) && !self.stays_or_moves(part, new)
             });
             if let Some((old, part)) = own.clone() {
                 add(old, part, new.part.clone());
@@ -345,7 +357,9 @@ impl<'a> Sides<'a> {
             None if to.volume().is_some() => format!("copy it to {}, and {confirm}", described(to)),
             None => "mount a named volume there".into(),
         };
-        let is_inside = replacements.len() == 1 && replacements[0].from != old.part;
+        let is_inside = replacements.len() == 1
+            && replacements[0].from != old.part
+            && !self.falls_out_of_use(old);
         Loss {
             what: format!(
                 "service {} would have {state}, at {}, and not the data in {}",
@@ -357,6 +371,7 @@ impl<'a> Sides<'a> {
             names,
             unless_empty: (is_inside && self.running().contains(old))
                 .then(|| (old.service.clone(), new.target.clone())),
+            stops: carry::writers(self.running(), replacements),
         }
     }
 }
@@ -429,7 +444,7 @@ pub(super) fn compare(
                 what: format!("volume {name} is declared as external, but no node has it, so it would start empty"),
                 ways: vec![format!("create it with `starling volume create {name}`")],
                 names: vec![name.clone()],
-                unless_empty: None,
+                ..Loss::default()
             });
         }
     }

@@ -10,10 +10,12 @@ mod data;
 mod mounts;
 mod ports;
 mod settings;
+mod variables;
 
 pub(super) use carry::import;
 pub use settings::keep_secrets;
 pub(super) use settings::{Upload, lacking};
+pub use variables::{Running, load};
 
 use std::fmt;
 
@@ -39,6 +41,8 @@ pub struct Loss {
     names: Vec<String>,
     /// A running service and a path in it. It is not a loss if the service has no file there.
     pub unless_empty: Option<(String, String)>,
+    /// The services that its first way stops.
+    stops: Vec<String>,
 }
 
 impl Loss {
@@ -48,6 +52,24 @@ impl Loss {
             what,
             ways,
             ..Loss::default()
+        }
+    }
+
+    /// Notes that `harmless` is not a loss, since its service has no file there. If this one's way stops that service,
+    /// the next deploy cannot see that.
+    pub fn also_accept(&mut self, harmless: &Loss) {
+        let Some((service, path)) = &harmless.unless_empty else {
+            return;
+        };
+        if let (true, [way, ..], [name, ..]) = (
+            self.stops.contains(service),
+            &mut self.ways[..],
+            &harmless.names[..],
+        ) {
+            *way += &format!(
+                ", and add `--accept {}`, since {path} has no file",
+                quoted(name)
+            );
         }
     }
 }
@@ -80,10 +102,11 @@ pub(super) fn compare(
     checkout: &dyn Checkout,
 ) {
     let files = Vec::from_iter(settings::of_files(work, after, checkout));
-    let variables = settings::of_variables(work, checkout);
+    let variables = variables::compare(work);
     let is_whole = work.refusals.is_empty();
     let data = is_whole.then(|| data::compare(work, stack, after));
-    let (data, leaves_data) = data.unwrap_or_default();
+    let (mut data, leaves_data) = data.unwrap_or_default();
+    data.retain(|loss| !loss.names.iter().any(|it| work.options.empty.contains(it)));
     let ports = ports::compare(work, stack, !files.is_empty());
     let opens_port = !ports::widened(work, stack).is_empty();
     let unread = settings::of_unread_override(work, leaves_data || opens_port);
@@ -101,8 +124,7 @@ pub(super) fn compare(
         data,
         ports,
     ];
-    let options = work.options;
-    let is_accepted = |name: &String| options.accept.contains(name) || options.empty.contains(name);
+    let is_accepted = |name: &String| work.options.accept.contains(name);
     let all = all.into_iter().flatten();
     work.report.losses = all.filter(|it| !it.names.iter().any(is_accepted)).collect();
     work.report.changes = changes::list(work, stack, after);

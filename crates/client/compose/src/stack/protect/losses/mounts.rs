@@ -132,9 +132,9 @@ pub(super) fn seen<'a>(uses: &'a [Use], service: &str, path: &str) -> Option<(&'
     Some((mount, mount.part.child(rest)))
 }
 
-/// Whether a service has `part` at some path.
-pub(super) fn reaches(uses: &[Use], service: &str, part: &Part) -> bool {
+/// The paths at which a service has `part`.
+pub(super) fn paths(uses: &[Use], service: &str, part: &Part) -> Vec<String> {
     let own = uses.iter().filter(|it| it.service == service);
-    let mut paths = own.filter_map(|it| Some(join(&it.target, &it.part.way_to(part)?)));
-    paths.any(|path| seen(uses, service, &path).is_some_and(|it| it.1 == *part))
+    let paths = own.filter_map(|it| Some(join(&it.target, &it.part.way_to(part)?)));
+    Vec::from_iter(paths.filter(|path| seen(uses, service, path).is_some_and(|it| it.1 == *part)))
 }

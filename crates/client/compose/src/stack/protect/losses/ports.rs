@@ -6,8 +6,9 @@ use api_types::service::{PortConfig, ServiceSpec};
 
 use super::Loss;
 use super::settings::keep;
+use super::variables::group;
 use crate::stack::Stack;
-use crate::stack::protect::{Work, fallbacks, key_of};
+use crate::stack::protect::{Work, key_of};
 
 pub(super) fn ports(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
     spec.endpoint_spec.iter().flat_map(|it| &it.ports)
@@ -63,21 +64,27 @@ pub(super) fn widened<'a>(
 /// A wider port is what the file asks for, unless a Compose file or a variable of its `ports` is missing. Without a
 /// record, any variable that is not set may be.
 pub(super) fn compare(work: &Work<'_>, stack: &Stack, lacks_file: bool) -> Vec<Loss> {
-    let (mut losses, known) = (Vec::new(), fallbacks(work.before, &work.facts.deployed));
+    let (mut losses, inputs) = (Vec::new(), &work.project.inputs);
     for (spec, old, new) in widened(work, stack) {
         let key = (key_of(work.project, spec).to_owned(), "ports".to_owned());
-        let was_set = |name: &String| {
-            let mut before = work.before.variables.iter();
-            work.facts.swarm.record.is_none() || before.any(|it| it.name == *name)
-        };
-        let mut variables = work.project.inputs.variables.iter();
-        let unset =
-            variables.find(|(name, it)| !it.is_set && it.keys.contains(&key) && was_set(name));
-        let way = match unset {
-            Some((name, _)) => match known.iter().find(|it| it.name == *name && !it.is_env_file) {
-                Some(it) => keep(if it.file.is_empty() { name } else { &it.file }),
-                None => format!("set the variable {name}"),
-            },
+        let used = inputs
+            .variables
+            .iter()
+            .filter(|it| it.1.keys.contains(&key));
+        let mut ways = used.filter_map(|(name, used)| {
+            let mut missing = inputs
+                .missing
+                .iter()
+                .filter(|it| !it.is_kept && it.env_file.is_empty());
+            let is_unset = used.value.as_ref().is_none_or(String::is_empty);
+            match missing.find(|it| it.variable.name == *name) {
+                Some(it) if it.can_be_kept => Some(keep(group(it))),
+                None if work.facts.swarm.record.is_some() || !is_unset => None,
+                _ => Some(format!("set the variable {name}")),
+            }
+        });
+        let way = match ways.next() {
+            Some(way) => way,
             None if lacks_file => "deploy with all Compose files".into(),
             None => continue,
         };
@@ -90,7 +97,7 @@ pub(super) fn compare(work: &Work<'_>, stack: &Stack, lacks_file: bool) -> Vec<L
             ),
             ways: vec![way],
             names: vec![format!("{}:{}", spec.name, new.published_port)],
-            unless_empty: None,
+            ..Loss::default()
         });
     }
     losses

@@ -1,21 +1,19 @@
-//! Settings that the files still ask for, and that this deploy would not bring.
+//! Compose files, uploads and secrets that the files still ask for, and that this deploy would not bring.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::service::Service;
-use api_types::stack_record::{
-    RecordedFile, RecordedUpload, RecordedVariable, StackRecord, TRACKED,
-};
+use api_types::stack_record::{RecordedFile, RecordedUpload, StackRecord, UNTRACKED};
 use notation::mounts::WRITABLE_FILE;
 
 use super::{Loss, listed};
 use crate::paths::join;
+use crate::stack::protect::Work;
 use crate::stack::protect::files::{
-    Checkout, FileKind, Found, Source, inside, is_placeholder, is_within,
+    Checkout, FileKind, Found, Source, digest, inside, is_placeholder, is_within,
 };
 use crate::stack::protect::git::was_deleted;
 use crate::stack::protect::places::{quoted, shown_from};
-use crate::stack::protect::{Work, fallbacks};
 use crate::stack::secrets_and_configs::is_version_of;
 use crate::{Files, Project};
 
@@ -51,17 +49,35 @@ pub(in crate::stack::protect) fn lacking(
     let mut all = BTreeMap::new();
     // An empty directory that is uploaded whole may always have been empty.
     let may_be_empty = !is_gone && !found.entries.is_empty();
-    for RecordedFile {
-        path, origin, mode, ..
-    } in before.into_iter().flat_map(|it| &it.files)
-    {
-        let whole = inside(&source.path, path);
-        if !path.ends_with('/')
-            && mode & WRITABLE_FILE == 0
-            && source.stat(path)?.is_none()
-            && (is_gone || !was_deleted(source.checkout, &whole, origin))
-        {
-            all.insert(path.clone(), Lack::Elsewhere);
+    let files = before.into_iter().flat_map(|it| &it.files);
+    for file in files.filter(|it| !it.path.ends_with('/') && it.mode & WRITABLE_FILE == 0) {
+        let (path, whole) = (&file.path, inside(&source.path, &file.path));
+        // The file still mounts a source that has gone, so only the files in it can have been deleted.
+        let may_be_deleted = !(is_gone && (path.is_empty() || source.tracked.is_none()));
+        let is_lacking = match source.stat(path)? {
+            // Docker creates a directory for a missing source.
+            None | Some((FileKind::Directory, _)) => {
+                !(may_be_deleted && was_deleted(source.checkout, &whole, &file.origin))
+            }
+            // A pipeline writes nothing for a secret that it lacks.
+            Some((FileKind::File, _))
+                if file.origin == UNTRACKED
+                    && ![digest(b""), String::new()].contains(&file.digest) =>
+            {
+                source.checkout.content(&whole, 1)?.is_empty()
+            }
+            Some(_) => false,
+        };
+        all.extend(is_lacking.then(|| (path.clone(), Lack::Elsewhere)));
+    }
+    if let Some(cut) = before.filter(|it| it.unlisted > 0 && source.tracked.is_none()) {
+        let has = found
+            .entries
+            .iter()
+            .filter(|it| it.kind != FileKind::Directory);
+        let had = cut.files.iter().filter(|it| !it.path.ends_with('/'));
+        if has.count() + all.len() < had.count() + cut.unlisted as usize {
+            all.insert(String::new(), Lack::Elsewhere);
         }
     }
     // Without a list, only the loss of all files shows.
@@ -128,51 +144,63 @@ pub(super) fn of_upload(
         what: format!("this checkout lacks {}, which {whose}", listed(paths)),
         ways,
         names,
-        unless_empty: None,
+        ..Loss::default()
     })
 }
 
 /// The flags that name these files, given as absolute paths.
 fn flags<'a>(project: &Project, files: impl Iterator<Item = &'a String>) -> String {
     let flag = |path: &String| {
+        if path == "-" {
+            return "-c -".into();
+        }
         let shown = shown_from(&project.inputs.working_directory, path);
         format!("-c {}", quoted(shown.trim_start_matches("./")))
     };
     Vec::from_iter(files.map(flag)).join(" ")
 }
 
-/// A Compose file is lost unless it was deleted, or the command names another in its place.
+/// A Compose file is lost unless it was deleted or renamed. So is one that comes before another which it has overridden.
 pub(super) fn of_files(
     work: &Work<'_>,
     after: &StackRecord,
     checkout: &dyn Checkout,
 ) -> Option<Loss> {
     let (project, before) = (work.project, &work.before.files);
-    let lacks =
-        |all: &[RecordedFile], file: &RecordedFile| !all.iter().any(|it| it.path == file.path);
-    let has_new = after.files.iter().any(|it| lacks(before, it));
-    if project.files.iter().any(|it| it == "-") || (has_new && project.inputs.names_files) {
-        return None;
-    }
-    let (mut lost, mut all, mut are_here) = (Vec::new(), Vec::new(), true);
+    let place =
+        |all: &[RecordedFile], file: &RecordedFile| all.iter().position(|it| it.path == file.path);
+    let has_new = after.files.iter().any(|it| place(before, it).is_none());
+    let is_piped = project.files == ["-"];
+    let (mut lost, mut all, mut are_here, mut last) = (Vec::new(), Vec::new(), true, 0);
+    let mut how = "lacks";
     for file in before {
-        let path = join(&project.directory, &file.path);
-        let is_here = checkout.stat(&path, true) != Ok(None);
-        // Without Git, a missing file that the only other one replaces was renamed.
-        let is_renamed = has_new && matches!(checkout.repository(), Ok(None)) && before.len() == 1;
-        if lacks(&after.files, file) {
-            if !is_here && (is_renamed || was_deleted(checkout, &path, &file.origin)) {
-                continue;
+        let path = match file.path.as_str() {
+            "-" => "-".into(),
+            path => join(&project.directory, path),
+        };
+        let is_here = path != "-" && checkout.stat(&path, true) != Ok(None);
+        // Where Git was never used, only another file in its place tells that it has gone on purpose.
+        let is_deleted =
+            || (has_new || !file.origin.is_empty()) && was_deleted(checkout, &path, &file.origin);
+        match place(&after.files, file) {
+            Some(at) if at >= last => last = at,
+            Some(_) => {
+                lost.push(file.path.clone());
+                how = "lacks in that place";
             }
-            lost.push(file.path.clone());
-            are_here &= is_here;
+            None if before.len() == 1 && (is_piped || !is_here) => continue,
+            None if !is_here && is_deleted() => continue,
+            None => {
+                lost.push(file.path.clone());
+                are_here &= is_here || path == "-";
+            }
         }
         all.push(path);
     }
     let flags = flags(project, all.iter());
     (!lost.is_empty()).then(|| Loss {
         what: format!(
-            "the stack was deployed with {}, which this deploy lacks",
+            "the stack was deployed with {}, which this deploy {how}",
             listed(&lost)
         ),
         ways: vec![match are_here {
@@ -180,7 +208,7 @@ pub(super) fn of_files(
             false => format!("bring that back, and name all files, with {flags}"),
         }],
         names: lost,
-        unless_empty: None,
+        ..Loss::default()
     })
 }
 
@@ -199,89 +227,8 @@ pub(super) fn of_unread_override(work: &Work<'_>, is_missed: bool) -> Option<Los
             flags(project, project.files.iter().chain([path]))
         )],
         names: vec![shown],
-        unless_empty: None,
+        ..Loss::default()
     })
-}
-
-fn is_lost(work: &Work<'_>, variable: &RecordedVariable, checkout: &dyn Checkout) -> bool {
-    let (
-        project,
-        RecordedVariable {
-            name, file, origin, ..
-        },
-    ) = (work.project, variable);
-    let path = join(&project.directory, file);
-    let (is_asked, is_set, is_read) = match variable.is_env_file {
-        true => {
-            let names = project.inputs.env_files.get(&path);
-            let is_set = names.into_iter().flatten().any(|it| it.0 == *name);
-            (
-                names.is_some(),
-                is_set,
-                checkout.stat(&path, true) != Ok(None),
-            )
-        }
-        false => {
-            let used = work.use_of(name);
-            let is_read = project.env_files.contains(&path);
-            (used.is_some(), used.is_some_and(|it| it.is_set), is_read)
-        }
-    };
-    let is_named = |names: &BTreeSet<String>| names.contains(name) || names.contains(file);
-    if is_set {
-        return is_asked && work.is_supplied(variable) && !is_named(&work.options.keep);
-    }
-    let is_removed = match is_read {
-        true => origin == TRACKED,
-        false => {
-            origin == TRACKED
-                && checkout.stat(&path, true) == Ok(None)
-                && was_deleted(checkout, &path, origin)
-        }
-    };
-    is_asked && !is_removed && !is_named(&work.options.accept)
-}
-
-/// One loss for each file of variables, and for each variable of the client's environment.
-pub(super) fn of_variables(work: &Work<'_>, checkout: &dyn Checkout) -> Vec<Loss> {
-    let known = fallbacks(work.before, &work.facts.deployed);
-    let mut groups = BTreeMap::<_, BTreeSet<_>>::new();
-    for variable in (work.before.variables.iter()).filter(|it| is_lost(work, it, checkout)) {
-        let RecordedVariable { name, file, .. } = variable;
-        let can_keep = known.iter().any(|it| (&it.name, &it.file) == (name, file));
-        let group = if can_keep && !file.is_empty() {
-            file
-        } else {
-            name
-        };
-        groups
-            .entry((!can_keep, group, file))
-            .or_default()
-            .insert(name);
-    }
-    let loss =
-        |((is_unknown, group, file), names): ((bool, &String, &String), BTreeSet<&String>)| {
-            let from = if file.is_empty() {
-                "the environment"
-            } else {
-                file
-            };
-            let set = "set that again".to_owned();
-            Loss {
-                what: format!(
-                    "the stack has {} from {from}, which this deploy lacks",
-                    listed(names)
-                ),
-                ways: if is_unknown {
-                    vec![set]
-                } else {
-                    vec![keep(group), set]
-                },
-                names: vec![group.clone()],
-                unless_empty: None,
-            }
-        };
-    groups.into_iter().map(loss).collect()
 }
 
 /// Lets the secrets and configs whose file or variable is missing stay as the `deployed` services have them. Returns
