@@ -126,7 +126,7 @@ pub(crate) fn advance<'a>(
 
 /// The leaving services of a stack in `state` that cannot run beside one that starts now. `view` has the tasks.
 pub(crate) fn in_the_way(state: &Store, view: &Store, name: &str) -> Vec<ServiceId> {
-    let blocks = |old: &ServiceSpec, next: &Service| {
+    let blocks = |old: &Service, next: &Service| {
         let starts = next.hold.is_none() && !next.is_idle() && !next.spec.mode.is_job();
         let has_run_beside = |task: &Arc<Task>| {
             let then = ServiceSpec {
@@ -134,16 +134,19 @@ pub(crate) fn in_the_way(state: &Store, view: &Store, name: &str) -> Vec<Service
                 endpoint: task.endpoint.clone(),
                 ..ServiceSpec::default()
             };
-            task.running_at.is_some() && old.excludes(&then)
+            old.spec.excludes(&then)
+                && view
+                    .tasks_of_service(&old.id)
+                    .any(|it| store::have_overlapped(it, task))
         };
         starts
             && !next.handover.is_leaving
-            && old.excludes(&next.spec)
+            && old.spec.excludes(&next.spec)
             && !view.tasks_of_service(&next.id).any(has_run_beside)
     };
     let leaving = state.handing_over(name).filter(|it| it.handover.is_leaving);
     let running = leaving.filter(|it| !it.is_idle() && !it.spec.is_one_off());
-    let blocking = running.filter(|old| state.services_in(name).any(|it| blocks(&old.spec, it)));
+    let blocking = running.filter(|old| state.services_in(name).any(|it| blocks(old, it)));
     blocking.map(|it| it.id.clone()).collect()
 }
 

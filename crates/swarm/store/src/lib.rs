@@ -44,6 +44,7 @@ pub use disposable::DueVolume;
 pub use event::Event;
 pub use failures::MAX_FAILURES_PER_NODE;
 pub use find::FindError;
+pub use former_writers::have_overlapped;
 pub use guard::MAX_WANTED_PER_SLOT;
 pub use indexes::Holder;
 pub use local_volumes::{MAX_EMPTY_SLOTS, templated_volumes};

@@ -95,7 +95,13 @@ fn predecessor_to_keep(plan: &ServicePlan<'_>, members: &[Member]) -> Option<usi
         reason == Some(ReplaceReason::Rebalance) && plan.view.sharing_host(plan.service).is_some()
     };
     let keeps = |m: &Member| {
-        m.is_wanted() && m.is_running() && (m.dirty || is_on_full_disk(plan, m) || follows(m))
+        m.is_wanted()
+            && m.is_running()
+            && (m.dirty || is_on_full_disk(plan, m) || follows(m))
+            && !m
+                .task
+                .as_ref()
+                .is_some_and(|it| plan.view.exchanges_volumes(it))
     };
     let known = plan.view.has(Feature::Claims);
     members.iter().position(keeps).filter(|_| known)

@@ -488,6 +488,16 @@ impl<'a> Placer<'a> {
         };
         let given = self.try_host(ties, demand, spread, (no, host), refused);
         let given = given.map_err(|why| waits(&why))?;
+        if let Some(later) = claims
+            .iter()
+            .find_map(|it| self.view.later_writer(ties.task, it))
+        {
+            let stack = model::stack::of(&later.spec.labels).unwrap_or_default();
+            return Err(waits(&format!(
+                "service {} has its volume now; deploy again, or run 'starling stack rollback {stack}'",
+                later.spec.name
+            )));
+        }
         let mut former = (claims.iter()).filter_map(|it| self.view.former_writer(ties.task, it));
         let leftover = self.leftover(node, claims).map(AsRef::as_ref);
         match leftover.or_else(|| former.next()) {

@@ -153,6 +153,31 @@ fn readers_unprotected_volumes_and_named_writers_pass() {
 }
 
 #[test]
+fn a_template_may_read_and_a_stack_does_not_name_itself() {
+    let mut h = swarm_with(&[db("db", "v1")]);
+    let templated = with(lone("t", "{{.Service.Labels.of}}_data"), "of", "shop");
+    h.create(changed(&templated, |it| {
+        it.container.mounts[0].read_only = true
+    }));
+    // A stack's name in the label stands only for the services of another stack.
+    let renamed = with(db("postgres", "v1"), WRITES_WITH_LABEL, "shop");
+    refused(&mut h, creation(renamed), SECOND);
+}
+
+#[test]
+fn an_earlier_writer_without_protection_is_listed_too() {
+    let mut h = swarm_with(&[]);
+    store(&mut h, copy());
+    store(&mut h, db("db", "v1"));
+    assert_eq!(listed(&h), [Conflict::OtherStack]);
+    h.update(
+        &id(&h, "db"),
+        changed(&db("db", "v1"), |it| it.force_update = 1),
+    )
+    .unwrap();
+}
+
+#[test]
 fn more_replicas_do_not_reach_the_volume_of_another_stack() {
     let per_slot = |spec| mounting(spec, "part-{{.Task.Slot}}");
     let parts = with(per_slot(app("parts", "v1")), PROTECTED_LABEL, "true");
@@ -211,7 +236,6 @@ fn a_service_that_is_split_off_starts_after_the_former_writer_has_stopped() {
         condition: Condition::Healthy,
     }];
     for depends_on in [Vec::new(), needs_db] {
-        let saved = |name, image| with(db(name, image), BACKUP_LABEL, "every=1h");
         let mut h = swarm_with(&[saved("app", "all")]);
         let old = h.running(&id(&h, "app")).pop_first().unwrap();
         let rest = ServiceSpec {
@@ -226,6 +250,122 @@ fn a_service_that_is_split_off_starts_after_the_former_writer_has_stopped() {
         assert_eq!(history(&h), "deploy succeeded, deploy succeeded");
         assert_eq!(h.running(&id(&h, "app")).len(), 1);
     }
+}
+
+fn saved(name: &str, image: &str) -> ServiceSpec {
+    with(db(name, image), BACKUP_LABEL, "every=1h")
+}
+
+/// Takes single steps, in none of which two services have a task on one volume. Returns who writes to `shop_data` then.
+fn only_writer(h: &mut Harness) -> String {
+    let end = h.now + LONG;
+    loop {
+        let users =
+            |claim| BTreeSet::from_iter(h.store.tasks_using(claim).map(|it| &*it.service_name));
+        let all = BTreeMap::from_iter(h.store.claims().map(|it| (&*it.volume, users(it))));
+        assert!(all.values().all(|it| it.len() < 2), "{all:?}");
+        if h.now >= end {
+            return String::from_iter(all["shop_data"].iter().copied());
+        }
+        if !(h.commit() || h.work()) {
+            h.advance(Duration::from_millis(50));
+        }
+    }
+}
+
+#[test]
+fn a_volume_passes_between_running_services_and_back_with_one_writer() {
+    let other = |name, image| {
+        with(
+            mounting(app(name, image), "shop_other"),
+            BACKUP_LABEL,
+            "every=1h",
+        )
+    };
+    for (before, after) in [
+        (
+            vec![saved("app", "all")],
+            [app("app", "web"), saved("db", "pg")],
+        ),
+        (
+            vec![saved("app", "all"), app("db", "pg")],
+            [app("app", "web"), saved("db", "pg")],
+        ),
+        (
+            vec![saved("app", "all"), other("db", "pg")],
+            [other("app", "all"), saved("db", "pg")],
+        ),
+    ] {
+        let mut h = swarm_with(&before);
+        h.send(deployment(&h, &after, &[], None));
+        assert_eq!(only_writer(&mut h), "shop_db");
+        h.send(request(&h, StackAction::Rollback(1)));
+        assert_eq!(only_writer(&mut h), "shop_app");
+    }
+}
+
+#[test]
+fn a_service_that_is_rolled_back_alone_does_not_join_the_volumes_new_writer() {
+    let rolling_back = |image| ServiceSpec {
+        update: Some(model::service::UpdateConfig {
+            failure_action: model::service::FailureAction::Rollback,
+            ..app("app", image).update_config()
+        }),
+        ..app("app", image)
+    };
+    // With a missing image, the former writer never stops.
+    for (image, writer, waiting) in [("bad", "shop_app", "db"), ("web", "shop_db", "app")] {
+        let mut h = swarm_with(&[saved("app", "all")]);
+        h.agents.get_mut("a").unwrap().missing_image = Some("bad");
+        h.send(deployment(
+            &h,
+            &[rolling_back(image), saved("db", "pg")],
+            &[],
+            None,
+        ));
+        assert_eq!(only_writer(&mut h), writer);
+        if image == "web" {
+            let service = h.store.service_by_name("shop_app").unwrap();
+            let (id, version) = (service.id.clone(), service.meta.version);
+            h.send(Write::RollbackService {
+                id,
+                version,
+                to: None,
+            });
+            assert_eq!(only_writer(&mut h), writer);
+            assert!(
+                h.reason(&super::id(&h, "app"))
+                    .contains("stack rollback shop")
+            );
+        }
+        assert!(
+            h.reason(&super::id(&h, waiting))
+                .contains("volume shop_data")
+        );
+        h.send(request(&h, StackAction::Rollback(1)));
+        assert_eq!(only_writer(&mut h), "shop_app");
+    }
+}
+
+#[test]
+fn services_that_have_shared_a_volume_do_not_wait_for_each_other() {
+    let mut h = swarm_with(&[saved("app", "all"), saved("db", "pg")]);
+    deploy(&mut h, &[app("app", "web"), saved("db", "pg2")], &[]);
+    let service = h.store.service_by_name("shop_app").unwrap();
+    let (id, version) = (service.id.clone(), service.meta.version);
+    h.execute(Write::RollbackService {
+        id,
+        version,
+        to: None,
+    })
+    .unwrap();
+    h.advance(LONG);
+    assert_eq!(
+        h.store
+            .tasks_using(h.store.claim("shop_data").unwrap())
+            .count(),
+        2
+    );
 }
 
 #[test]
