@@ -132,7 +132,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
             let sent = sent.ok_or_else(|| malformed(api_types::DecodeError::Empty))?;
             let auth = registry_auth(&service, &params)?;
             let (mut spec, warnings) = new_spec(&service, sent, params.api_version, auth)?;
-            crate::protection::check(&api, &headers, Some(&*service.spec), &spec).await?;
+            crate::protection::check(&api, &headers, Some(&*service.spec), &mut spec).await?;
             let (resolves, built) = (params.resolves_image, &params.built_image);
             note = pins::settle(&api, &mut spec, Some(&*service), resolves, built).await?;
             let spec = Arc::new(spec);

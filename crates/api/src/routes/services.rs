@@ -140,7 +140,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         spec.name = names::generate(call.api.host.random());
     }
     validate(&spec, &[])?;
-    crate::protection::check(&call.api, &call.headers, None, &spec).await?;
+    crate::protection::check(&call.api, &call.headers, None, &mut spec).await?;
     tolerated.extend(super::routing::warning(&call.api, None, &spec).await);
     let resolves = call.query.boolean(RESOLVE_IMAGE)?;
     let built = call.query.get(BUILT_IMAGE);

@@ -97,3 +97,25 @@ async fn other_clients_deploy_no_new_service_into_a_protected_stack() {
     let by_hand = without(plain("shop_tool"), &["com.docker.stack.image"]);
     create(OTHERS[0], &by_hand).await.expect(201);
 }
+
+#[tokio::test]
+async fn the_client_of_0_6_0_keeps_the_labels_that_it_does_not_know() {
+    let (server, fake) = start();
+    let (host, name) = ("starling.stack.host", "starling.stack.hostname");
+    let mut spec = protected("shop_db");
+    (spec["Labels"][host], spec["Labels"][name]) = ("shared".into(), "mq".into());
+    server.post("/services/create", spec).await.expect(201);
+    let labels = |service| {
+        let spec = fake.service(service).spec.clone();
+        [host, name].map(|key| spec.labels.get(key).cloned().unwrap_or_default())
+    };
+    let new = post(&server, OURS[0], "/services/create", &protected("shop_web")).await;
+    new.expect(201);
+    assert_eq!(labels("shop_web"), ["shared", ""]);
+    for (agent, kept) in [(OURS[0], ["shared", "mq"]), (OURS[1], ["", ""])] {
+        let version = fake.service("shop_db").meta.version;
+        let update = format!("/services/shop_db/update?version={version}");
+        (post(&server, agent, &update, &protected("shop_db")).await).expect(200);
+        assert_eq!(labels("shop_db"), kept);
+    }
+}

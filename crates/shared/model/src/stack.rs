@@ -36,15 +36,20 @@ pub fn of(labels: &Labels) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)
 }
 
-/// The stack whose one host the service is to share. Replicas or a placement, also from a later `service update`, end that.
-pub fn sharing_host(spec: &ServiceSpec) -> Option<&str> {
-    let has_placement = |it: &Placement| {
+/// Whether the spec says where its tasks run.
+pub fn has_placement(spec: &ServiceSpec) -> bool {
+    let is_set = |it: &Placement| {
         !it.constraints.is_empty() || !it.preferences.is_empty() || it.max_replicas > 0
     };
+    spec.task.placement.as_ref().is_some_and(is_set)
+}
+
+/// The stack whose one host the service is to share. Replicas or a placement, also from a later `service update`, end that.
+pub fn sharing_host(spec: &ServiceSpec) -> Option<&str> {
     let shares = spec.labels.get(HOST_LABEL)? == SHARED_HOST
         && matches!(spec.mode, Mode::Replicated { .. })
         && spec.concurrent_tasks() <= 1
-        && !spec.task.placement.as_ref().is_some_and(has_placement);
+        && !has_placement(spec);
     of(&spec.labels).filter(|_| shares)
 }
 

@@ -132,7 +132,16 @@ pub fn tied_volumes(view: &Store, claims: &[&Claim]) -> BTreeSet<String> {
     let mut of_stacks = BTreeMap::<_, Vec<_>>::new();
     for mounter in &all {
         if let Some(stack) = view.sharing_host(mounter.service) {
-            let volumes = mounter.failing_over_together().into_iter();
+            let own = mounter.failing_over_together();
+            // A large group keeps the volumes that have left the stack.
+            let states = own
+                .iter()
+                .filter_map(|it| view.claim(it)?.standbys.as_deref());
+            let kept = states
+                .filter(|it| !it.members.is_empty())
+                .take(1)
+                .flat_map(|it| &it.volumes);
+            let volumes = own.iter().copied().chain(kept);
             (of_stacks.entry(stack).or_default()).extend(volumes.filter(is_there));
         }
     }

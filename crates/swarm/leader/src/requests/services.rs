@@ -6,10 +6,12 @@ use super::{
 };
 use model::control::{ControlError, Written};
 use model::service::{RevisionCause, UpdateState};
+use model::stack::host_name;
 use model::{
     Change, ContainerSpec, Feature, Refusal, SecretOrConfigId, SecretOrConfigKind, Service,
     ServiceId, ServiceSpec, UpdateStatus, validate,
 };
+use notation::mounts::{HOST_NAME_LABEL, PROTECTED_LABEL};
 use scheduler::{SyncVolumes, asks_for_sync, is_sync};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +19,27 @@ use store::Store;
 
 /// The maximum bytes of one task's secrets and configs, which its node keeps in memory.
 const MAX_INJECTED_BYTES: usize = 64 << 20;
+
+/// Labels a service that loses its only replica with that one's [host name](host_name), which would go with its tasks.
+fn with_host_name(view: &Store, service: &Service, mut spec: Arc<ServiceSpec>) -> Arc<ServiceSpec> {
+    let needs_it = spec.replicas() == 0
+        && spec.labels.contains_key(PROTECTED_LABEL)
+        && host_name::labelled(&spec.labels).is_none()
+        && host_name::can_be_kept(&service.spec)
+        && view.has(Feature::AsUnderCompose);
+    let tasks = view.tasks_of_service(&service.id).filter(|_| needs_it);
+    let named = tasks.filter_map(|task| {
+        let node = task.node.as_ref().and_then(|id| view.node(id));
+        Some((
+            task.meta.created_at,
+            host_name::of_task(task, node.map(|it| &**it))?,
+        ))
+    });
+    if let Some((_, name)) = named.max() {
+        (Arc::make_mut(&mut spec).labels).insert(HOST_NAME_LABEL.into(), name);
+    }
+    spec
+}
 
 pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -> Planned {
     validate::service(&spec)?;
@@ -73,7 +96,11 @@ pub(super) fn update(
     }
     secrets_and_configs_exist(context.view, &spec.task.container)?;
     ensure_no_cycle(context.view, &spec)?;
-    let spec = routes::resolve(context, Some(service), spec);
+    let spec = routes::resolve(
+        context,
+        Some(service),
+        with_host_name(context.view, service, spec),
+    );
     routes::check(context, Some(service), &spec)?;
     let (mut changes, spec) = networks::connect(context, Some(&id), spec)?;
     changes.push(Change::UpdateService {

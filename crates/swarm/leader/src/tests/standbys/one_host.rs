@@ -403,6 +403,84 @@ fn a_large_group_keeps_its_standby_and_fails_over_with_the_new_volume() {
 }
 
 #[test]
+fn a_large_group_keeps_its_standby_when_a_volume_leaves_the_stack() {
+    let scaled = ServiceSpec {
+        mode: replicated("", 2).mode,
+        ..member("web", "uploads")
+    };
+    for web in [scaled, member("web", "")] {
+        let mut s = Swarm::for_stacks();
+        s.edit = large;
+        s.stack(&shop());
+        let members = s.state().members.clone();
+        s.stack(std::slice::from_ref(&web));
+        assert_eq!(
+            (s.groups(), &s.state().members),
+            ("data+uploads:ab".into(), &members)
+        );
+        assert_eq!(
+            scheduler::tied_volumes(&s.h.store, &[s.h.store.claim("data").unwrap()]).len(),
+            2
+        );
+        s.lose("a", 40);
+        assert_eq!(s.hosts("db web"), "b b");
+
+        let mut s = Swarm::for_stacks();
+        s.stack(&shop());
+        s.stack(&[web]);
+        assert!(
+            s.groups().starts_with("data:a"),
+            "a small one is copied again"
+        );
+    }
+    // No other host could run it, and that must not cost the database its failover.
+    let mut s = Swarm::for_stacks();
+    s.edit = large;
+    s.stack(&shop());
+    s.stack(&[on(&member("web", "uploads"), "a")]);
+    s.lose("a", 40);
+    assert_eq!(s.hosts("db").len(), 1);
+}
+
+#[test]
+fn a_volume_that_another_stack_reads_keeps_both_together() {
+    let mut s = Swarm::for_stacks();
+    s.stack(&shop());
+    let mut reader = mounting(&member("blog", "posts"), "uploads", true);
+    reader.labels.insert(STACK_LABEL.into(), "blog".into());
+    s.h.create(reader);
+    s.pass(30);
+    assert!(
+        s.groups().starts_with("data+posts+uploads:a"),
+        "{}",
+        s.groups()
+    );
+}
+
+#[test]
+fn a_service_without_a_label_keeps_its_host_name_while_it_has_no_replica() {
+    let mut s = Swarm::for_stacks();
+    s.stack(&shop());
+    let name = |s: &Swarm| {
+        let task = s.h.running(&s.id("db")).pop_first().unwrap();
+        model::stack::host_name::of_task(s.h.store.task(&task).unwrap(), None)
+    };
+    let id = s.h.running(&s.id("db")).pop_first().unwrap();
+    let mut status = s.h.store.task(&id).unwrap().status.clone();
+    status.container.get_or_insert_default().id = "0123456789abcdef".into();
+    s.h.write(vec![Change::SetTaskStatus { id, status }]);
+    for replicas in [0, 1] {
+        let spec = ServiceSpec {
+            mode: replicated("", replicas).mode,
+            ..(*s.h.store.service(&s.id("db")).unwrap().spec).clone()
+        };
+        s.h.update(&s.id("db"), spec).unwrap();
+        s.pass(60);
+    }
+    assert_eq!(name(&s).unwrap(), "0123456789ab");
+}
+
+#[test]
 fn with_rounds_the_volumes_of_one_service_always_share_their_snapshot() {
     let mut s = Swarm::for_stacks();
     s.edit = large;

@@ -2,12 +2,16 @@
 //!
 //! A standby's copy has a fixed set of volumes, so a group that gains one has no standby until all are copied again. If
 //! that would take long, the group stays a *part* of its own, with its standbys on the same nodes as the other parts.
-//! They fail over in one step. After that or a move they need new copies anyway, and become one group.
+//! They fail over in one step. After that or a move they need new copies anyway, and become one group. For the
+//! same reason, such a group keeps a volume that its service has given up, or whose service has got more replicas.
 
 use super::groups::{Group, Wanted, active};
 use super::{Coordinator, REPORT_LIFE};
+use model::actor::STACK_LABEL;
+use model::stack::has_placement;
 use model::volume::standby::{Member, Standbys};
 use model::{Change, Claim, NodeId, Timestamp};
+use scheduler::{Mounter, VolumeGroups};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
@@ -49,14 +53,17 @@ impl Coordinator {
         groups: Vec<Wanted<'a>>,
         now: Duration,
     ) -> Vec<Vec<Wanted<'a>>> {
-        let (mut all, mut stacks) = (Vec::new(), BTreeMap::<_, Vec<Vec<Wanted<'a>>>>::new());
-        for group in groups {
+        let stacks_of = |group: &Wanted<'a>| {
             let labelled = (group.mounters.iter()).filter(|it| it.protection.standby.is_some());
-            let stack = labelled
-                .filter_map(|it| view.sharing_host(it.service))
-                .min();
-            let Some(stack) = stack else {
-                all.push(vec![group]);
+            let sharing = labelled.filter(|it| view.sharing_host(it.service).is_some());
+            Vec::from_iter(sharing.filter_map(|it| it.service.spec.labels.get(STACK_LABEL)))
+        };
+        // A volume that two stacks mount ties them together.
+        let tied = VolumeGroups::of(groups.iter().map(stacks_of).filter(|it| !it.is_empty()));
+        let (mut others, mut stacks) = (Vec::new(), BTreeMap::<_, Vec<Vec<Wanted<'a>>>>::new());
+        for group in groups {
+            let Some(stack) = stacks_of(&group).first().and_then(|it| tied.number(it)) else {
+                others.push(group);
                 continue;
             };
             let claim = group.claims[0];
@@ -66,7 +73,24 @@ impl Coordinator {
                 None => known.push(vec![group]),
             }
         }
-        for groups in stacks.into_values().flatten() {
+        let mut stacks = Vec::from_iter(stacks.into_values().flatten());
+        let mut of_term = BTreeMap::new();
+        for (at, groups) in stacks.iter().enumerate() {
+            let states = groups
+                .iter()
+                .flat_map(|it| &it.claims)
+                .filter_map(|it| active(it));
+            of_term.extend(states.map(|it| (&it.term, at)));
+        }
+        let mut all = Vec::new();
+        for group in others {
+            let at = active(group.claims[0]).and_then(|it| of_term.get(&it.term));
+            match at.filter(|at| self.stays(view, &group, &stacks[**at][0], now)) {
+                Some(at) => stacks[*at].push(group),
+                None => all.push(vec![group]),
+            }
+        }
+        for groups in stacks {
             let whole = joined(&groups);
             if whole.is_too_large() {
                 all.extend(groups.into_iter().map(|it| vec![it]));
@@ -77,6 +101,24 @@ impl Coordinator {
             }
         }
         all
+    }
+
+    /// Whether `group` stays in the recorded group of a stack that it is no longer tied to. Not if its service has rules of
+    /// its own, which could leave the whole stack without a standby that fits.
+    fn stays(&self, view: &Store, group: &Wanted<'_>, stack: &Wanted<'_>, now: Duration) -> bool {
+        let first = group.claims[0];
+        let has_no_rules = |it: &&Mounter<'_>| {
+            let spec = &it.service.spec;
+            group.policy == stack.policy && spec.concurrent_tasks() > 1 && !has_placement(spec)
+        };
+        active(first).is_some_and(|state| {
+            let is_in_it = |claim: &&Claim| active(claim).is_some_and(|it| it.term == state.term);
+            !state.is_restored()
+                && first.node == stack.claims[0].node
+                && group.claims.iter().all(is_in_it)
+                && group.mounters.iter().all(has_no_rules)
+                && self.keeps(view, &first.node, state, now) != Keeps::No
+        })
     }
 
     /// The recorded groups in `whole` that keep their standbys, and then one for all other volumes. `groups` are those
