@@ -14,7 +14,7 @@ few="sandbox:resources::processes_are_limited
     engine:limits::limits_are_updated_and_usage_is_reported"
 all="sandbox:resources:: sandbox:runs:: sandbox:cgroup sandbox:device sandbox:orphans_are sandbox:orphaned sandbox:exit_codes_and_signals
     sandbox:an_exec_shares sandbox:kills_an_exec sandbox:file_systems_are_masked sandbox:programs_that_cannot_be_executed
-    sandbox:inherits_no_session sandbox:a_supervisor_crash sandbox:leases::
+    sandbox:inherits_no_session sandbox:a_supervisor_crash sandbox:leases:: sandbox:files::a_tree_
     engine:limits:: engine:oom_kill engine:a_container_matches engine:options_reach engine:a_stop_kills_all engine:concurrent_commands
     engine:a_dead_supervisor engine:containers_outlive"
 

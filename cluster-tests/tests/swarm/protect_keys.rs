@@ -9,7 +9,8 @@ use test_support::DEADLINE;
 
 use crate::backup::has;
 
-/// `db` starts as the images of databases do. `side` has the same directory without `db`'s own file in it.
+/// `db` starts as the images of databases do. `side` has the same directory without `db`'s own file in it, and
+/// is slow to stop the first time.
 const FILE: &str = r#"
 x-base: &base
   image: busybox
@@ -18,12 +19,14 @@ x-base: &base
 services:
   db:
     <<: *base
-    command: [sh, -ec, "stat -c %u /data/db.ini >/owner; chown -R 70 /data /one; chmod -R go+w /data /one; hostname >>/data/names; exec sleep 1d"]
+    command: [sh, -ec, "ls /data/conf >/began; stat -c %u /data/db.ini >/owner; chown -R 70 /data /one; chmod -R go+w /data /one; hostname >>/data/names; exec sleep 1d"]
     volumes: ["./data:/data", "./one:/one", "./one:/data/own"]
     depends_on: {init: {condition: service_started}}
   side:
     <<: *base
-    command: sleep 1d
+    command: [sh, -c, "trap 'test -e /data/stopping && exit; touch /data/stopping' TERM; while :; do sleep 1d & wait; done"]
+    stop_signal: SIGTERM
+    stop_grace_period: 6s
     volumes: ["./data:/data"]
   init:
     <<: *base
@@ -61,9 +64,11 @@ fn names_and_settings_behave_as_under_compose() -> Result<()> {
     })?;
     story.step("a setting leaves nothing when it goes, and is listed if it hides data", || {
         exec("db", "echo users >/data/users.json; : >/data/conf/empty")?;
+        sh("starling service scale --detach shop_side=0")?;
+        eventually("the signal", DEADLINE, || exec("db", "test -e /data/stopping"))?;
         sh("git rm -qf data/conf/goes; echo default >data/users.json; echo changed >data/db.ini; git add .")?;
         sh(&format!("sed -i s/service_started/service_completed_successfully/ compose.yaml; {deploy}"))?;
-        has(&exec("db", "echo = $(ls /data/conf) =")?, "= empty goes-later =")?;
+        has(&exec("db", "echo = $(cat /began) =")?, "= empty goes-later =")?;
         let listed = "other content: users.json in volume shop_dir.data";
         // The file that was imported had the content of its setting, and would be named first.
         eventually("the problem", DEADLINE, || has(&problems()?, listed))?;

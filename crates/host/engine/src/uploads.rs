@@ -13,12 +13,14 @@ use rooted::Links;
 use rustix::fs::{FileType, OFlags, XattrFlags};
 use rustix::io::Errno;
 use sandbox::spec::{EntryKind, InjectedTree};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The file in a container's directory with a line for each file that is hidden. The next daemon cannot compare them again.
 const HIDDEN: &str = "hidden";
@@ -26,6 +28,8 @@ const HIDDEN: &str = "hidden";
 const COPY: &str = "user.starling.upload";
 /// The hidden files that a problem names.
 const MAX_NAMED: usize = 8;
+/// How long a start waits for stopping containers to give up a mount point. It outlasts the usual grace periods.
+const STOP_LIMIT: Duration = Duration::from_secs(30);
 
 /// The writable volume that has the path `target` of a container, and the path in there.
 fn place<'a>(config: &'a ContainerConfig, target: &Path) -> Option<(&'a VolumeMount, PathBuf)> {
@@ -107,6 +111,8 @@ struct Start<'a> {
     injected: Injected,
     others: Vec<Arc<Container>>,
     hidden: BTreeSet<String>,
+    /// The stopping containers that still use a mount point, which this one would see as an empty file.
+    leaving: RefCell<Vec<Arc<Container>>>,
 }
 
 impl Start<'_> {
@@ -138,7 +144,16 @@ impl Start<'_> {
         }
         let own = BTreeSet::from_iter(targets(&self.injected).filter_map(here).map(|it| it.1));
         let is_used = |path: &Path| {
-            own.contains(path) || self.others.iter().any(|it| may_cover(it, name, path))
+            if own.contains(path) {
+                return true;
+            }
+            let users = Vec::from_iter(self.others.iter().filter(|it| may_cover(it, name, path)));
+            if users.iter().all(|it| it.pending().stop) {
+                self.leaving
+                    .borrow_mut()
+                    .extend(users.iter().copied().cloned());
+            }
+            !users.is_empty()
         };
         mount_points::sweep(&root, Path::new(""), &is_used)?;
         for path in own
@@ -164,10 +179,32 @@ impl Engine {
             return Ok(());
         }
         let mut interrupt = container.interrupt.subscribe();
-        let (engine, own) = (self.clone(), Arc::clone(container));
+        let prepare = || {
+            let (engine, own) = (self.clone(), Arc::clone(container));
+            isolation::spawn_blocking(move || engine.prepare_volumes(&own))
+        };
+        let prepared = async {
+            let first = prepare().await;
+            let leaving = match &first {
+                Ok(Ok((_, leaving))) if !leaving.is_empty() => leaving,
+                _ => return first,
+            };
+            let stopped = async {
+                for other in leaving {
+                    (other
+                        .state
+                        .subscribe()
+                        .wait_for(|it| it.phase != Phase::Running)
+                        .await)
+                        .ok();
+                }
+            };
+            tokio::time::timeout(STOP_LIMIT, stopped).await.ok();
+            prepare().await
+        };
         let message = tokio::select! {
-            done = isolation::spawn_blocking(move || engine.prepare_volumes(&own)) => match done {
-                Ok(Ok(injected)) => {
+            done = prepared => match done {
+                Ok(Ok((injected, _))) => {
                     container.inject(injected);
                     return Ok(());
                 }
@@ -182,13 +219,18 @@ impl Engine {
         })
     }
 
-    fn prepare_volumes(&self, container: &Container) -> io::Result<Injected> {
+    /// Also returns [`Start::leaving`].
+    fn prepare_volumes(
+        &self,
+        container: &Container,
+    ) -> io::Result<(Injected, Vec<Arc<Container>>)> {
         let config = &container.record().config;
         let mut start = Start {
             config,
             injected: container.injected().unwrap_or_default(),
             others: Vec::new(),
             hidden: BTreeSet::new(),
+            leaving: RefCell::default(),
         };
         let is_writable = |at: &Path| {
             config
@@ -218,7 +260,7 @@ impl Engine {
             let text = Vec::from_iter(start.hidden).join("\n");
             std::fs::write(self.0.paths.container(&container.id).join(HIDDEN), text)?;
         }
-        Ok(start.injected)
+        Ok((start.injected, start.leaving.take()))
     }
 
     /// Names the files in volumes that the uploads of running tasks hide, and that have other content.
