@@ -54,6 +54,7 @@ fn the_site_survives_bad_releases_and_its_first_manager() -> Result<()> {
 }
 
 #[test]
+#[ignore = "scripts/slow provider-drill"]
 fn it_does_on_rented_servers_too() -> Result<()> {
     follow_guide(Between::Router)
 }
