@@ -131,6 +131,20 @@ fn a_commit_that_reads_the_file_in_another_way_still_asks_for_it() {
 }
 
 #[test]
+fn no_service_gets_the_variables_of_one_that_was_removed() {
+    let with = |name: &str| {
+        format!("{name}: {{image: i, env_file: [{{path: {name}.env, required: false}}]}}")
+    };
+    for own in ["!web.env=OWN=1", "!web.env-"] {
+        let mut swarm = Swarm::with(&["!db.env=KEY=hunter2", own]);
+        (swarm.deploy(&format!("{}, {}", with("web"), with("db")), "--protect")).unwrap();
+        swarm.check_out(&[]);
+        swarm.deploy(&with("web"), "--keep=.").unwrap();
+        assert_eq!(key(&swarm), "");
+    }
+}
+
+#[test]
 fn a_value_that_the_file_spells_out_is_not_a_variable() {
     let services = "web: {image: i, environment: [KEY=a]}";
     let mut swarm = Swarm::with(&["!.env=KEY=a"]);

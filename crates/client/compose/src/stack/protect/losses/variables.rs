@@ -16,7 +16,7 @@ use crate::paths::join;
 use crate::stack::full_name;
 use crate::stack::protect::files::Checkout;
 use crate::stack::protect::git::was_deleted;
-use crate::stack::protect::places::below;
+use crate::stack::protect::places::{below, shown_from};
 use crate::stack::protect::variables::{Sources, running_value, texts, use_of};
 use crate::stack::protect::{Work, spellings};
 use crate::{Error, Fallback, Files, Loaded, Missing, Options, Project, Warning};
@@ -43,25 +43,38 @@ struct Asked<'a> {
 }
 
 /// Where the files ask for `variable` now. A commit may have changed how they read its file, or renamed that.
-fn asked<'a>(project: &'a Project, variable: &RecordedVariable, path: &str) -> Vec<Asked<'a>> {
+fn asked<'a>(
+    project: &'a Project,
+    running: &Running<'_>,
+    variable: &RecordedVariable,
+    path: &str,
+) -> Vec<Asked<'a>> {
     let (name, env_files) = (&variable.name, &project.inputs.env_files);
     let has_left = variable.is_env_file && !env_files.contains_key(path);
     if has_left && variable.origin == TRACKED {
         return Vec::new();
     }
+    let is_deployed =
+        |key: &String| (running.deployed.iter()).any(|it| it.spec.name == full_name(project, key));
     let is_own = |key: &String| full_name(project, key) == variable.service;
     let is_renamed = !project.services.keys().any(is_own);
+    let is_new = |file: &String| {
+        let file = shown_from(&project.directory, file);
+        running.record.variables.iter().all(|it| it.file != file)
+    };
     let in_files = env_files.iter().filter(|(file, used)| {
         let lacks_it = |key: &String| {
             let service = project
                 .services
                 .get(key)
-                .filter(|_| is_renamed || is_own(key));
+                .filter(|_| is_own(key) || (is_renamed && !is_deployed(key)));
             service.is_some_and(|it| !it.environment.contains_key(name))
         };
         match *file == path {
             true => variable.is_env_file || used.is_missing,
-            false => has_left && used.is_missing && used.services.iter().any(lacks_it),
+            false => {
+                has_left && used.is_missing && is_new(file) && used.services.iter().any(lacks_it)
+            }
         }
     });
     let in_files = in_files.map(|(file, used)| Asked {
@@ -101,7 +114,7 @@ fn find_missing(
         if origin == TRACKED && (is_read || is_gone()) {
             continue;
         }
-        for place in asked(project, variable, &path) {
+        for place in asked(project, running, variable, &path) {
             let mut instead = String::new();
             match place.value {
                 Some(value)
