@@ -116,17 +116,14 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
         || {
             let narrowed = "sed s,app:/app,cache:/app/none, compose.yaml";
             let piped = format!("cd clone; {narrowed} | {deploy} -c - --keep .env --keep conf");
-            has(
-                &refusal(&piped)?,
-                "not the data in ./none of volume shop_app",
-            )
+            has(&refusal(&piped)?, "`starling volume export shop_app | ")
         },
     )?;
     story.step("Git tells an uncommitted variable, and a filled placeholder", || {
-        let edited = "cd clone; echo KEY=dev >.env; git add -f .env; echo KEY=new >.env; echo local >data/acme.json";
+        let edited = "cd clone; echo KEY=dev >.env; git add -f .env; git -c user.name=a -c user.email=a@a commit -qm env; echo KEY=new >.env; git add -f .env; echo local >data/acme.json";
         reader.sh(&format!("{edited}; {deploy} --keep conf"))?;
         has(&exec("cat /data/acme.json; echo $KEY")?, "certificate\nnew")?;
-        let reverted = format!("cd clone; git checkout -q .env; {deploy} --keep conf");
+        let reverted = format!("cd clone; git checkout -q HEAD .env; {deploy} --keep conf");
         has(&refusal(&reverted)?, "(its ./.env has another value)")
     })?;
     cluster.take_down()

@@ -14,6 +14,10 @@ pub const MODIFIED: &str = "modified";
 go_json! {
     /// What a deploy had. Paths are relative to the project's directory, as in `./data`.
     pub struct StackRecord {
+        /// The project's directory, relative to the top of its repository; empty without Git.
+        directory: String = "Directory" omitempty,
+        /// The files that have set the variables of the Compose files, in order.
+        variable_files: Vec<String> = "VariableFiles" omitempty,
         /// The Compose files, in order.
         files: Vec<RecordedFile> = "Files" omitempty,
         /// The variables that were set, and had an effect.

@@ -115,6 +115,20 @@ impl Loader<'_> {
         directory: &str,
         outer: &Texts,
     ) -> Result<(Texts, Vec<String>), Error> {
+        match self.read_variables(named, directory, outer, false) {
+            Err(_) if self.options.is_trial => self.read_variables(named, directory, outer, true),
+            read => read,
+        }
+    }
+
+    /// A file gets the stand-ins of a trial only if it cannot do without, because they would hide its own values.
+    fn read_variables(
+        &mut self,
+        named: &[String],
+        directory: &str,
+        outer: &Texts,
+        needs_stand_ins: bool,
+    ) -> Result<(Texts, Vec<String>), Error> {
         let is_disabled = matches!(
             self.setting("COMPOSE_DISABLE_ENV_FILE"),
             Some("1" | "true" | "True" | "TRUE")
@@ -129,7 +143,10 @@ impl Loader<'_> {
         let asked = RefCell::new(BTreeSet::new());
         let look_up = |name: &str| {
             asked.borrow_mut().insert(name.to_owned());
-            outer.get(name).or(stand_ins.get(name)).cloned()
+            outer
+                .get(name)
+                .or(stand_ins.get(name).filter(|_| needs_stand_ins))
+                .cloned()
         };
         let mut sources = Texts::new();
         let mut reader = dotenv::Reader {
@@ -173,7 +190,9 @@ impl Loader<'_> {
             for (name, file) in sources {
                 let value = values[&name].clone();
                 // A file that repeats a stand-in, as in `KEY=${KEY:-x}`, has not set it.
-                let is_repeated = asked.contains(&name) && stand_ins.get(&name) == Some(&value);
+                let is_repeated = needs_stand_ins
+                    && asked.contains(&name)
+                    && stand_ins.get(&name) == Some(&value);
                 if !outer.contains_key(&name) && !is_repeated {
                     inputs.sources.entry((name, value)).or_insert(file);
                 }

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 
+use super::Loader;
 use crate::interpolate::expand;
 use crate::yaml::SourceLocation;
 use crate::{Inputs, Options, Texts};
@@ -26,9 +27,12 @@ impl Inputs {
         let found = value.and_then(|value| Some((value, self.source_of(options, name, value)?)));
         let used = self.variables.entry(name.into()).or_default();
         used.keys.insert((service.into(), key.into()));
+        used.is_ever_unset |= found.is_none();
+        used.is_ambiguous |= used.is_ever_unset && (found.is_some() || used.value.is_some());
         let Some((value, source)) = found else {
             return;
         };
+        used.sources.insert(source.clone());
         used.has_effect |= has_effect;
         match &used.value {
             Some(first) => used.is_ambiguous |= first != value,
@@ -70,6 +74,21 @@ impl Inputs {
         for name in names.take() {
             let has_effect = without(&name) != whole;
             self.note(options, path, (&name, variables.get(&name)), has_effect);
+        }
+    }
+}
+
+impl Loader<'_> {
+    pub(super) fn note_variables_of_secrets(&mut self) {
+        let project = &mut self.project;
+        for (kind, declared) in [("secrets", &project.secrets), ("configs", &project.configs)] {
+            for (key, it) in declared.iter().filter(|it| !it.1.environment.is_empty()) {
+                let variables = project.included.get(&format!("{kind}.{key}"));
+                let value = variables
+                    .map_or(&project.environment, |it| it)
+                    .get(&it.environment);
+                (project.inputs).note(self.options, &[], (&it.environment, value), true);
+            }
         }
     }
 }

@@ -103,6 +103,7 @@ impl<'a> Loader<'a> {
             self.options.is_stack,
         )?;
         self.read_project(&root)?;
+        self.note_variables_of_secrets();
         if self.options.no_consistency {
             return Ok(());
         }

@@ -34,7 +34,11 @@ pub struct VariableUse {
     pub value: Option<String>,
     /// The absolute path of the file that has set it; empty for the client's environment.
     pub source: String,
-    /// Whether included projects give it different values.
+    /// The files that have set it in any project, as `source`.
+    pub sources: BTreeSet<String>,
+    /// Whether some project lacks it.
+    pub is_ever_unset: bool,
+    /// Whether included projects give it different values, or only some give it one.
     pub is_ambiguous: bool,
     /// Whether a text would be another without it.
     pub has_effect: bool,

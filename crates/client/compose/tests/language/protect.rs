@@ -437,7 +437,7 @@ fn no_other_change_of_a_mount_starts_a_running_service_empty() {
             "--protect",
             "./data/db:/db",
             "./data/pg:/db",
-            "`starling volume import --path pg app_dir.data app_dir.data.tar`",
+            "`starling volume import --path pg app_dir.data app_dir.data.tar && rm",
         ),
     ] {
         let mut swarm = Swarm::with(&[]);

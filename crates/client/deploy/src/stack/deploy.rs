@@ -278,7 +278,7 @@ async fn prepare(
     let record = report.record.and_then(|record| {
         let record = stack::protect::completed(record, &stack.name, &survey.found);
         if record.is_none() {
-            session.console.warn("WARNING: the stack has too many variables and mounts for a record, so the next deploy is not compared with this one");
+            session.console.warn("WARNING: the stack has too many variables and mounts for a record, so the next deploy is compared with an earlier one, if any");
         }
         record
     });

@@ -64,12 +64,12 @@ fn output(directory: &str, arguments: &[&str], input: &str) -> Result<Vec<u8>, S
     Ok(output.stdout)
 }
 
-/// What the index has for a tracked file.
+/// What the last commit has for a tracked file.
 pub(super) fn committed(path: &str) -> Result<Vec<u8>, String> {
     let (directory, name) = path.rsplit_once('/').unwrap_or_default();
     output(
         &format!("{directory}/"),
-        &["cat-file", "blob", &format!(":./{name}")],
+        &["cat-file", "blob", &format!("HEAD:./{name}")],
         "",
     )
 }

@@ -235,7 +235,10 @@ pub(super) async fn apply(
                 Some((service, path))
                     if commands::service::has_no_file(session, service, path).await =>
                 {
-                    harmless.push(loss)
+                    match loss.otherwise {
+                        Some(other) => losses.push(*other),
+                        None => harmless.push(loss),
+                    }
                 }
                 _ => losses.push(loss),
             }

@@ -14,7 +14,7 @@ use notation::mounts::{
 
 use super::files::{self, Checkout, FileKind};
 use super::places::{BindSource, Places, quoted};
-use super::{Decision, Work, container, is_listed, mounts, volumes};
+use super::{Decision, Work, container, is_listed, mounts, names, volumes};
 use crate::paths::join;
 use crate::stack::{Stack, WantedSecretOrConfig, labelled};
 use uploads::Packed;
@@ -221,7 +221,8 @@ impl Binds<'_, '_> {
                     ));
                 }
                 None => {
-                    let key = super::key_of(self.work.project, spec);
+                    // All services that share the path must get the same volume.
+                    let key = names::encoded(shown.rsplit('/').next().unwrap_or_default());
                     return Err(format!(
                         "each host would have its own files there. Write `{key}-data:{target}` and declare that volume, or add `--empty {word}` for a new volume; if all hosts share the path, write `{SHARED_MOUNTS_LABEL}: {target}` below deploy.labels"
                     ));

@@ -311,6 +311,7 @@ impl Source<'_> {
                         self.creates_files
                             .then_some((&path[..], (FileKind::File, mode))),
                     );
+                    taken.extend(self.is_later.then(|| path.clone()));
                 }
                 Some((FileKind::File, mode)) if is_decided() || !self.is_data(path)? => {
                     found.ignored.extend(

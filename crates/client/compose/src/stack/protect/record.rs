@@ -25,7 +25,18 @@ pub(super) fn of(work: &Work<'_>, stack: &Stack, checkout: &dyn Checkout) -> Sta
             ..RecordedFile::default()
         }
     };
+    let (project, git) = (work.project, checkout.repository().ok().flatten());
+    let directory = git.zip(checkout.real(&project.directory).ok());
     let mut record = StackRecord {
+        directory: directory.map_or_else(String::new, |(git, it)| shown_from(&git.root, &it)),
+        variable_files: match &project.env_files[..] {
+            // Only their order matters, and a checkout may lack a single one.
+            [] | [_] => Vec::new(),
+            all => all
+                .iter()
+                .map(|it| shown_from(&project.directory, it))
+                .collect(),
+        },
         files: work.project.files.iter().map(file).collect(),
         variables: variables::record(work, stack, checkout),
         uploads: work.uploads.iter().map(|it| it.after.clone()).collect(),

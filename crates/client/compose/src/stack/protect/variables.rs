@@ -187,17 +187,34 @@ pub(super) fn record(
     let (project, mut all) = (work.project, Vec::new());
     let texts = Vec::from_iter(stack.services.iter().map(|it| (&it.name, texts(it))));
     let mut sources = Sources::of(project, checkout, work.before);
+    let running = work
+        .facts
+        .deployed
+        .iter()
+        .map(|it| (&it.spec.name, self::texts(&it.spec)));
+    let running = BTreeMap::from_iter(running);
     let mut entry = |name: &String, value: &str, source: &String, is_env_file: bool| {
         let env_file = if is_env_file { source } else { "" };
         let mut missing = project.inputs.missing.iter();
-        let kept =
-            missing.find(|it| it.is_kept && it.variable.name == *name && it.env_file == env_file);
-        // A kept variable stays what it was, so that the next deploy from a complete checkout changes nothing.
-        let (file, origin) = match kept.map(|it| &it.variable) {
+        let missing = missing.find(|it| it.variable.name == *name && it.env_file == env_file);
+        // A variable that is kept, or that a pipeline repeats, stays what it was. The next deploy from a complete checkout
+        // then changes nothing.
+        let is_repeated = |it: &&RecordedVariable| {
+            source.is_empty()
+                && it.name == *name
+                && !it.is_env_file
+                && running_value(it, &running).is_some_and(|it| it == value)
+        };
+        let kept = missing.filter(|it| it.is_kept).map(|it| &it.variable);
+        let (file, mut origin) = match kept.or(work.before.variables.iter().find(is_repeated)) {
             Some(it) if is_env_file => (shown_from(&project.directory, source), it.origin.clone()),
             Some(it) => (it.file.clone(), it.origin.clone()),
             None => sources.get(source, name),
         };
+        // Without Git, the origin would be inherited for ever.
+        if missing.is_some_and(|it| !it.is_kept) && matches!(checkout.repository(), Ok(None)) {
+            origin.clear();
+        }
         RecordedVariable {
             name: name.clone(),
             file,
@@ -213,6 +230,11 @@ pub(super) fn record(
             let mut variable = entry(name, value, &used.source, false);
             locate(&mut variable, used, project, &texts);
             all.push(variable);
+            let others = used
+                .sources
+                .iter()
+                .filter(|it| used.is_ambiguous && **it != used.source);
+            all.extend(others.map(|source| entry(name, value, source, false)));
         }
     }
     for (path, used) in &project.inputs.env_files {

@@ -221,6 +221,56 @@ fn a_second_file_is_not_forgotten() {
 }
 
 #[test]
+fn the_only_file_is_not_forgotten() {
+    let web = "web: {image: i}";
+    for file in ["deploy/prod.yaml", "prod/compose.yaml", "!prod.yaml"] {
+        let (entry, path) = (
+            format!("{file}={{services: {{{web}}}}}"),
+            file.trim_start_matches('!'),
+        );
+        let mut swarm = Swarm::with(&[&entry]);
+        swarm.deploy(web, &format!("--protect -c={path}")).unwrap();
+        swarm.deploy(web, &format!("-c={path}")).unwrap();
+        swarm.check_out(&Vec::from_iter((file == path).then_some(&*entry)));
+        has(&swarm.deploy(web, "").unwrap_err(), &format!("-c {path}"));
+        // A commit has moved it.
+        swarm.check_out(&[]);
+        assert_eq!(swarm.deploy(web, "").is_ok(), file == path);
+    }
+}
+
+#[test]
+fn an_ignored_file_of_one_mount_is_new_in_another() {
+    let key = service("web", "'./tls/key:/k:ro'");
+    let mut swarm = deployed(&["tls/a=1", "!tls/key=k"], &key);
+    for both in [
+        format!("{key}, {}", service("site", "'./tls:/w:ro'")),
+        service("web", "'./tls/key:/k:ro', './tls:/w:ro'"),
+    ] {
+        has(
+            &swarm.deploy(&both, "").unwrap_err(),
+            "Git ignores ./tls/key,",
+        );
+    }
+    swarm
+        .deploy(&service("web", "'./public:/w:ro'"), "")
+        .unwrap();
+}
+
+#[test]
+fn an_empty_directory_outside_of_the_project_needs_no_option_until_it_has_a_file() {
+    let web = service("web", "'~/logs:/l:ro'");
+    let mut swarm = Swarm::with(&["?../logs/"]);
+    swarm.disk.git = None;
+    swarm.deploy(&web, "--protect").unwrap();
+    swarm.disk.files.insert("/ann/logs/a".into(), "1".into());
+    has(
+        &swarm.deploy(&web, "").unwrap_err(),
+        "not among the project's files",
+    );
+}
+
+#[test]
 fn an_untracked_file_outlasts_another_shape_of_its_mount() {
     let laptop = ["conf/a=1", "!conf/key=k", "!key.pem=p"];
     for (before, after, clone, lacks) in [

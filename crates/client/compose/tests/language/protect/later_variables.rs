@@ -102,9 +102,19 @@ fn an_uncommitted_line_is_kept_and_a_committed_one_arrives() {
             swarm.deploy(services, "").unwrap();
             swarm.check_out(&[&format!(".env=TAG=v2\n{committed}")]);
             swarm.disk.git.take_if(|_| !has_git);
-            swarm.deploy(services, "--keep=.env").unwrap();
+            // The file's own value may come from a commit, so only the variable's name overrides it.
+            let name = if committed.is_empty() {
+                "./.env"
+            } else {
+                "KEY"
+            };
+            assert_eq!(
+                swarm.deploy(services, "--keep=.env").is_ok(),
+                committed.is_empty()
+            );
+            swarm.deploy(services, &format!("--keep={name}")).unwrap();
             has(&format!("{:?}", swarm.spec("web")), "v2");
-            is_kept(&mut swarm, services, "./.env");
+            is_kept(&mut swarm, services, name);
         }
     }
 }
@@ -141,6 +151,126 @@ fn no_service_gets_the_variables_of_one_that_was_removed() {
         swarm.check_out(&[]);
         swarm.deploy(&with("web"), "--keep=.").unwrap();
         assert_eq!(key(&swarm), "");
+    }
+}
+
+#[test]
+fn the_same_checkout_deploys_again_whatever_its_file_refers_to() {
+    for text in [
+        "PW=a\nKEY=u:${PW}@db",
+        "KEY=${KEY:-a}",
+        "KEY=a\nOTHER=${KEY}",
+        "KEY=${PW:?}",
+    ] {
+        for (services, has_git) in [
+            (WEB, true),
+            (WEB, false),
+            ("web: {image: i, env_file: .env}", true),
+        ] {
+            let mut swarm = Swarm::with(&[&format!("!.env={text}")]);
+            swarm
+                .environment
+                .extend(text.contains('?').then(|| ("PW".into(), "a".into())));
+            swarm.disk.git.take_if(|_| !has_git);
+            swarm.deploy(services, "--protect").unwrap();
+            let specs = swarm.facts.deployed.clone();
+            assert_eq!(swarm.deploy(services, ""), Ok(()), "{text}");
+            assert_eq!(swarm.facts.deployed, specs);
+        }
+    }
+}
+
+#[test]
+fn a_pipeline_may_use_temporary_files_and_repeat_a_value() {
+    let mut swarm = Swarm::with(&["?../tmp.1=KEY=1", "?../more.1={}"]);
+    (swarm.deploy(
+        WEB,
+        "--protect --env-file=../tmp.1 -c=compose.yaml -c=../more.1",
+    ))
+    .unwrap();
+    swarm.check_out(&["?../tmp.2=KEY=2", "?../more.2={}"]);
+    (swarm.deploy(WEB, "--env-file=../tmp.2 -c=compose.yaml -c=../more.2")).unwrap();
+    swarm.check_out(&["!.env=KEY=dev"]);
+    assert_eq!(swarm.deploy(WEB, "").unwrap_err().lines().count(), 2);
+
+    let mut swarm = Swarm::with(&["!.env=KEY=1"]);
+    swarm.deploy(WEB, "--protect").unwrap();
+    swarm.check_out(&[]);
+    swarm.environment.insert("KEY".into(), "1".into());
+    swarm.deploy(WEB, "").unwrap();
+    swarm.environment.remove("KEY");
+    swarm.check_out(&["!.env=KEY=2"]);
+    swarm.deploy(WEB, "").unwrap();
+}
+
+#[test]
+fn a_variable_without_which_the_services_get_the_same_is_not_missing() {
+    let both = "web: {image: i, env_file: [a.env, b.env]}";
+    let mut swarm = Swarm::with(&["!a.env=KEY=1", "!b.env=B=1"]);
+    swarm.deploy(both, "--protect").unwrap();
+    swarm.check_out(&["!a.env=", "!b.env=B=1\nKEY=1"]);
+    swarm.deploy(both, "").unwrap();
+
+    let literal = "prod.yaml={services: {web: {environment: [KEY=literal]}}}";
+    let (mut swarm, files) = (
+        Swarm::with(&[literal, "!.env=KEY=hunter2"]),
+        "-c=compose.yaml -c=prod.yaml",
+    );
+    swarm.deploy(WEB, &format!("--protect {files}")).unwrap();
+    swarm.check_out(&[literal]);
+    swarm.deploy(WEB, files).unwrap();
+}
+
+#[test]
+fn tracked_files_in_another_order_are_not_a_commit() {
+    let mut swarm = Swarm::with(&["a.env=KEY=dev", "b.env=KEY=hunter2"]);
+    (swarm.deploy(WEB, "--protect --env-file=a.env --env-file=b.env")).unwrap();
+    has(
+        &swarm
+            .deploy(WEB, "--env-file=b.env --env-file=a.env")
+            .unwrap_err(),
+        LOST,
+    );
+    swarm.check_out(&["a.env=KEY=dev", "b.env="]);
+    swarm
+        .deploy(WEB, "--env-file=a.env --env-file=b.env")
+        .unwrap();
+}
+
+#[test]
+fn a_secret_does_not_get_a_weaker_value() {
+    let web = "web: {image: i, secrets: [word]}";
+    for weaker in [".env=WORD=dev", "!.env=WORD=dev"] {
+        let mut swarm = Swarm::with(&[weaker, "!prod.env=WORD=w"]);
+        swarm.deploy(web, "--protect --env-file=prod.env").unwrap();
+        has(&swarm.deploy(web, "").unwrap_err(), "`--keep WORD`");
+        for name in ["WORD", "prod.env"] {
+            swarm.deploy(web, &format!("--keep={name}")).unwrap();
+            assert_eq!(swarm.mounts("web"), ["word [w]"]);
+        }
+        swarm.deploy(web, "--accept=WORD").unwrap();
+        assert_eq!(swarm.mounts("web"), ["word [dev]"]);
+    }
+}
+
+#[test]
+fn included_projects_do_not_get_each_others_values() {
+    let project = |name: &str| {
+        format!(
+            r#"{name}/compose.yaml={{services: {{{name}: {{image: i, environment: ["KEY=${{KEY:-x}}"]}}}}}}"#
+        )
+    };
+    let (p, q) = (project("p"), project("q"));
+    let services = "other: {image: i}}, include: [p/compose.yaml, q/compose.yaml], x-end: {";
+    for first in ["p/.env=", "p/.env=KEY=1", "!p/.env=KEY=1"] {
+        let mut swarm = Swarm::with(&[&p, &q, first, "!q/.env=KEY=2"]);
+        swarm.deploy(services, "--protect").unwrap();
+        swarm.deploy(services, "").unwrap();
+        swarm.check_out(&[&p, &q, first]);
+        has(
+            &swarm.deploy(services, "--keep=q/.env").unwrap_err(),
+            "KEY from ./q/.env",
+        );
     }
 }
 

@@ -169,6 +169,9 @@ impl<'a, 'w> Binds<'a, 'w> {
                 own.filter(|_| !self.sources.contains(&old.source))
                     .map(|it| it.target),
             );
+            if targets.is_empty() {
+                continue;
+            }
             for file in old
                 .files
                 .iter()
@@ -190,12 +193,12 @@ impl<'a, 'w> Binds<'a, 'w> {
                     )
                 }));
             }
-            let is_alike = || match self.kind(place) {
-                Ok(None) => bind.read_only,
-                _ => (self.tracked(place).ok().flatten())
-                    .is_some_and(|all| old.files.iter().any(|it| all.contains(&it.path))),
-            };
-            if !targets.is_empty() && old.files.iter().all(|it| !it.path.is_empty()) && is_alike() {
+            let tracked = self.tracked(place).ok().flatten().unwrap_or_default();
+            if old
+                .files
+                .iter()
+                .any(|it| !it.path.is_empty() && tracked.contains(&it.path))
+            {
                 renamed.get_or_insert(old);
             }
         }

@@ -214,6 +214,10 @@ impl Binds<'_, '_> {
     ) -> Result<Packed, String> {
         let earlier = self.earlier(spec, bind, place);
         let outside = match kind {
+            // That has nothing private. Its first file is asked about.
+            Some(FileKind::Directory) if self.checkout.names(&place.path)?.is_empty() => {
+                String::new()
+            }
             Some(_) => self.ensure_is_inside(place, earlier.as_ref())?,
             None => earlier
                 .as_ref()

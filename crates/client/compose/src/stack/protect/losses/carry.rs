@@ -124,7 +124,9 @@ pub(super) fn way(
         let export = export(from, &prefix)?;
         // An export fails if its volume gets a writer.
         Some(match from.store == new.part.store {
-            true => format!("`{export} -o {volume}.tar` and `{import} {volume}.tar`"),
+            true => {
+                format!("`{export} -o {volume}.tar` and `{import} {volume}.tar && rm {volume}.tar`")
+            }
             false => format!("`{export} | {import}`"),
         })
     });

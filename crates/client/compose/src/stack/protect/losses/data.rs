@@ -357,9 +357,16 @@ impl<'a> Sides<'a> {
             None if to.volume().is_some() => format!("copy it to {}, and {confirm}", described(to)),
             None => "mount a named volume there".into(),
         };
-        let is_inside = replacements.len() == 1
-            && replacements[0].from != old.part
-            && !self.falls_out_of_use(old);
+        let is_inside = replacements.len() == 1 && replacements[0].from != old.part;
+        // If the directory is missing, the service was meant to find all of the old volume there.
+        let whole = Replacement {
+            old,
+            new,
+            from: old.part.clone(),
+            to: to.clone(),
+        };
+        let otherwise = (is_inside && self.falls_out_of_use(old))
+            .then(|| self.loss(&[&whole], is_stale).into());
         Loss {
             what: format!(
                 "service {} would have {state}, at {}, and not the data in {}",
@@ -371,6 +378,7 @@ impl<'a> Sides<'a> {
             names,
             unless_empty: (is_inside && self.running().contains(old))
                 .then(|| (old.service.clone(), new.target.clone())),
+            otherwise,
             stops: carry::writers(self.running(), replacements),
         }
     }

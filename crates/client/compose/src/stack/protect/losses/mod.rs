@@ -41,6 +41,8 @@ pub struct Loss {
     names: Vec<String>,
     /// A running service and a path in it. It is not a loss if the service has no file there.
     pub unless_empty: Option<(String, String)>,
+    /// The loss that there is instead, if the service has no file there.
+    pub otherwise: Option<Box<Loss>>,
     /// The services that its first way stops.
     stops: Vec<String>,
 }

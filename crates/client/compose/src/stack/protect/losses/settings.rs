@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::service::Service;
-use api_types::stack_record::{RecordedFile, RecordedUpload, StackRecord, UNTRACKED};
+use api_types::stack_record::{RecordedFile, RecordedUpload, StackRecord, TRACKED, UNTRACKED};
 use notation::mounts::WRITABLE_FILE;
 
 use super::{Loss, listed};
@@ -167,29 +167,44 @@ pub(super) fn of_files(
     checkout: &dyn Checkout,
 ) -> Option<Loss> {
     let (project, before) = (work.project, &work.before.files);
-    let place =
-        |all: &[RecordedFile], file: &RecordedFile| all.iter().position(|it| it.path == file.path);
-    let has_new = after.files.iter().any(|it| place(before, it).is_none());
-    let is_piped = project.files == ["-"];
+    let git = checkout.repository().ok().flatten();
+    let directory = match git.filter(|_| ![&after.directory, ""].contains(&&*work.before.directory))
+    {
+        Some(git) => join(&git.root, &work.before.directory),
+        None => project.directory.clone(),
+    };
+    let whole = |file: &RecordedFile| match file.path.as_str() {
+        "-" => "-".into(),
+        path => join(&directory, path),
+    };
+    let is_new = |path: &String| before.iter().all(|it| whole(it) != *path);
+    let new = Vec::from_iter(
+        project
+            .files
+            .iter()
+            .zip(&after.files)
+            .filter(|it| is_new(it.0))
+            .map(|it| it.1),
+    );
     let (mut lost, mut all, mut are_here, mut last) = (Vec::new(), Vec::new(), true, 0);
     let mut how = "lacks";
     for file in before {
-        let path = match file.path.as_str() {
-            "-" => "-".into(),
-            path => join(&project.directory, path),
-        };
+        let (path, is_only) = (whole(file), before.len() == 1);
         let is_here = path != "-" && checkout.stat(&path, true) != Ok(None);
-        // Where Git was never used, only another file in its place tells that it has gone on purpose.
-        let is_deleted =
-            || (has_new || !file.origin.is_empty()) && was_deleted(checkout, &path, &file.origin);
-        match place(&after.files, file) {
+        // Of a file that Git cannot tell about, only another of its kind in its place says that it has gone on purpose.
+        let has_gone = || match file.origin.as_str() {
+            TRACKED if git.is_some() => was_deleted(checkout, &path, TRACKED),
+            TRACKED => is_only,
+            "" => !new.is_empty(),
+            origin => new.iter().any(|it| it.origin == origin),
+        };
+        match project.files.iter().position(|it| *it == path) {
             Some(at) if at >= last => last = at,
             Some(_) => {
                 lost.push(file.path.clone());
                 how = "lacks in that place";
             }
-            None if before.len() == 1 && (is_piped || !is_here) => continue,
-            None if !is_here && is_deleted() => continue,
+            None if (is_only && project.files == ["-"]) || (!is_here && has_gone()) => continue,
             None => {
                 lost.push(file.path.clone());
                 are_here &= is_here || path == "-";
@@ -257,13 +272,22 @@ pub fn keep_secrets(
         for (key, wanted) in declared.iter_mut().filter(|it| !it.1.external) {
             let variables = project.included.get(&format!("{kind}s.{key}"));
             let variables = variables.map_or(&project.environment, |it| it);
+            let missing = project
+                .inputs
+                .missing
+                .iter()
+                .find(|it| it.variable.name == wanted.environment);
+            let is_replaced = missing.is_some_and(|it| it.is_kept || !it.is_accepted);
+            let is_blank =
+                |content: Option<Vec<u8>>| content.is_none_or(|it| it.trim_ascii().is_empty());
             let name = match (&wanted.environment, &wanted.file) {
                 (name, _)
-                    if !name.is_empty() && variables.get(name).is_none_or(String::is_empty) =>
+                    if !name.is_empty()
+                        && (is_replaced || variables.get(name).is_none_or(String::is_empty)) =>
                 {
                     name.clone()
                 }
-                (_, file) if !file.is_empty() && files.read(file) == Ok(None) => {
+                (_, file) if !file.is_empty() && files.read(file).is_ok_and(is_blank) => {
                     shown_from(&project.directory, file)
                 }
                 _ => continue,
@@ -272,7 +296,10 @@ pub fn keep_secrets(
             let Some(version) = versions.max_by_key(|it| (it.len(), **it)) else {
                 continue;
             };
-            let keeps_variables = !wanted.environment.is_empty() && kept.contains("./.env");
+            let keeps_variables = missing.map_or(
+                !wanted.environment.is_empty() && kept.contains("./.env"),
+                |it| it.is_kept,
+            );
             if !kept.contains(&name) && !keeps_variables {
                 losses.push(Loss {
                     what: format!(

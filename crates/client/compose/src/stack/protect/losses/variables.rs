@@ -19,7 +19,7 @@ use crate::stack::protect::git::was_deleted;
 use crate::stack::protect::places::{below, shown_from};
 use crate::stack::protect::variables::{Sources, running_value, texts, use_of};
 use crate::stack::protect::{Work, spellings};
-use crate::{Error, Fallback, Files, Loaded, Missing, Options, Project, Warning};
+use crate::{Error, Fallback, Files, Loaded, Missing, Options, Project, Texts, Warning};
 
 /// A running stack, and the options of its next deploy.
 pub struct Running<'a> {
@@ -86,71 +86,175 @@ fn asked<'a>(
     let in_text = used.map(|it| Asked {
         env_file: "",
         value: it.value.as_ref(),
-        source: &it.source,
+        source: it
+            .sources
+            .get(path)
+            .filter(|_| it.is_ambiguous)
+            .unwrap_or(&it.source),
     });
     in_text.into_iter().chain(in_files).collect()
 }
 
-/// The missing variables, each with the value that the running services have.
-fn find_missing(
-    project: &Project,
-    running: &Running<'_>,
-    values: &[Option<String>],
-    checkout: &dyn Checkout,
-) -> Vec<(Missing, Option<String>)> {
-    let (kept, accepted) = (spellings(running.keep), spellings(running.accept));
-    let (mut all, mut sources) = (Vec::new(), Sources::of(project, checkout, running.record));
-    for (variable, earlier) in running.record.variables.iter().zip(values) {
-        let RecordedVariable {
-            name, file, origin, ..
-        } = variable;
-        let (path, inputs) = (join(&project.directory, file), &project.inputs);
-        let is_read = match variable.is_env_file {
-            true => inputs.env_files.get(&path).is_some_and(|it| !it.is_missing),
-            false => inputs.variable_files.contains(&path),
-        };
-        let is_gone =
-            || checkout.stat(&path, true) == Ok(None) && was_deleted(checkout, &path, origin);
-        if origin == TRACKED && (is_read || is_gone()) {
-            continue;
-        }
-        for place in asked(project, running, variable, &path) {
-            let mut instead = String::new();
-            match place.value {
-                Some(value)
-                    if place.value == earlier.as_ref()
-                        || (place.source.is_empty() && !value.is_empty()) =>
-                {
-                    continue;
-                }
-                Some(value) if !value.is_empty() => {
-                    let now;
-                    (instead, now) = sources.get(place.source, name);
-                    // Without Git, nothing says that a file still has its uncommitted change.
-                    let is_committed = now == TRACKED
-                        || (now == MODIFIED && matches!(checkout.repository(), Ok(None)));
-                    let is_same = instead == *file;
-                    if (is_same && origin.is_empty())
-                        || (!is_committed && (is_same || earlier.is_none()))
-                    {
-                        continue;
-                    }
-                }
-                _ => {}
-            }
-            let is_around = |it: &String| !it.is_empty() && below(file, it).is_some();
-            let missing = Missing {
-                variable: variable.clone(),
-                env_file: place.env_file.into(),
-                instead,
-                can_be_kept: earlier.is_some(),
-                is_kept: earlier.is_some() && (kept.contains(name) || kept.iter().any(is_around)),
-                is_accepted: accepted.contains(name) || accepted.contains(file),
-            };
-            all.push((missing, earlier.clone()));
-        }
+/// Finds the missing variables.
+struct Search<'a> {
+    project: &'a Project,
+    running: &'a Running<'a>,
+    /// The texts of each running service.
+    texts: &'a BTreeMap<&'a String, Texts>,
+    checkout: &'a dyn Checkout,
+    sources: Sources<'a>,
+}
+
+impl Search<'_> {
+    /// Whether a secret or a config has the variable's value. Its version can then be kept.
+    fn is_secret(&self, name: &str) -> bool {
+        (self
+            .project
+            .secrets
+            .values()
+            .chain(self.project.configs.values()))
+        .any(|it| it.environment == name)
     }
-    all
+
+    /// Whether a service would get another value of its variable `name` than it has.
+    fn changes(&self, key: &str, name: &str) -> bool {
+        let new = self
+            .project
+            .services
+            .get(key)
+            .and_then(|it| it.environment.get(name)?.as_ref());
+        let old = self.texts.get(&full_name(self.project, key));
+        new != old.and_then(|it| it.get(&format!("Env.{name}")))
+    }
+
+    /// Whether the services get the same without the variable: it has moved to another of their files, or all its uses
+    /// are overridden.
+    fn is_needless(&self, variable: &RecordedVariable, place: &Asked<'_>, is_known: bool) -> bool {
+        if let Some(used) = self.project.inputs.env_files.get(place.env_file) {
+            return variable.is_env_file
+                && used
+                    .services
+                    .iter()
+                    .all(|key| !self.changes(key, &variable.name));
+        }
+        let is_same = |(key, of): &(String, String)| {
+            let mut names = self
+                .project
+                .services
+                .get(key)
+                .into_iter()
+                .flat_map(|it| it.environment.keys());
+            of == "environment" && !names.any(|name| self.changes(key, name))
+        };
+        !is_known
+            && use_of(self.project, &variable.name).is_some_and(|it| it.keys.iter().all(is_same))
+    }
+
+    /// Whether only commits decide about the variable: a tracked file has set it, and that is still read, and in the same
+    /// order, or it was deleted.
+    fn follows_commits(&self, variable: &RecordedVariable, path: &String) -> bool {
+        let (project, before) = (self.project, &self.running.record.variable_files);
+        let is_read = match variable.is_env_file {
+            true => project
+                .inputs
+                .env_files
+                .get(path)
+                .is_some_and(|it| !it.is_missing),
+            false => project.inputs.variable_files.contains(path),
+        };
+        let is_gone = || {
+            self.checkout.stat(path, true) == Ok(None) && was_deleted(self.checkout, path, TRACKED)
+        };
+        let is_overtaken = || {
+            let now = &use_of(project, &variable.name)
+                .filter(|_| !variable.is_env_file)?
+                .source;
+            let was = |path: &String| {
+                before
+                    .iter()
+                    .position(|it| join(&project.directory, it) == *path)
+            };
+            let is = |path: &String| project.env_files.iter().position(|it| it == path);
+            Some(was(now)? < was(path)? && is(now)? > is(path)?)
+        };
+        variable.origin == TRACKED && (is_read || is_gone()) && is_overtaken() != Some(true)
+    }
+
+    /// The file that sets another value than the `earlier` one, and must not. It is empty if none sets any, and `None` if
+    /// the variable is not missing.
+    fn instead(
+        &mut self,
+        variable: &RecordedVariable,
+        earlier: Option<&String>,
+        place: &Asked<'_>,
+    ) -> Option<String> {
+        let (file, origin, checkout) = (&variable.file, &variable.origin, self.checkout);
+        match place.value {
+            Some(value)
+                if Some(value) == earlier || (place.source.is_empty() && !value.is_empty()) =>
+            {
+                return None;
+            }
+            Some(value) if !value.is_empty() => {}
+            _ => return Some(String::new()),
+        }
+        let (instead, now) = self.sources.get(place.source, &variable.name);
+        // Without Git, nothing says that a file still has its uncommitted change.
+        let is_committed =
+            now == TRACKED || (now == MODIFIED && matches!(checkout.repository(), Ok(None)));
+        // A pipeline writes its secrets to another temporary file each time.
+        let is_renamed = || {
+            let path = join(&self.project.directory, file);
+            let is_gone = checkout.stat(&path, true) == Ok(None) || path.starts_with("/dev/");
+            let is_new = self
+                .running
+                .record
+                .variables
+                .iter()
+                .all(|it| it.file != instead);
+            !file.is_empty() && is_gone && is_new && !instead.ends_with("/.env")
+        };
+        let is_plain = match instead == *file {
+            true => origin.is_empty() || !is_committed,
+            false => !is_committed && is_renamed(),
+        };
+        (!is_plain).then_some(instead)
+    }
+
+    /// Each comes with the value that the running services have.
+    fn run(mut self, values: &[Option<String>]) -> Vec<(Missing, Option<String>)> {
+        let (project, running, mut all) = (self.project, self.running, Vec::new());
+        let (kept, accepted) = (spellings(running.keep), spellings(running.accept));
+        for (variable, earlier) in running.record.variables.iter().zip(values) {
+            let (name, file) = (&variable.name, &variable.file);
+            let path = join(&project.directory, file);
+            if self.follows_commits(variable, &path) {
+                continue;
+            }
+            for place in asked(project, running, variable, &path) {
+                let instead = self.instead(variable, earlier.as_ref(), &place);
+                let Some(instead) =
+                    instead.filter(|_| !self.is_needless(variable, &place, earlier.is_some()))
+                else {
+                    continue;
+                };
+                // What the file itself sets may come from a commit, which a pipeline's standing option must not hide.
+                let is_around =
+                    |it: &String| !it.is_empty() && instead != *file && below(file, it).is_some();
+                let can_be_kept = earlier.is_some() || self.is_secret(name);
+                let missing = Missing {
+                    is_kept: can_be_kept && (kept.contains(name) || kept.iter().any(is_around)),
+                    is_accepted: accepted.contains(name) || accepted.contains(file),
+                    variable: variable.clone(),
+                    env_file: place.env_file.into(),
+                    instead,
+                    can_be_kept,
+                };
+                all.push((missing, earlier.clone()));
+            }
+        }
+        all
+    }
 }
 
 /// Loads the files of a running stack's next deploy, with the variables that `--keep` supplies. `checkout` gets the
@@ -185,7 +289,16 @@ pub fn load<C: Deref<Target: Checkout + Sized>>(
     };
     let trial = crate::load(&trial, files).or_else(|_| crate::load(&options, files))?;
     let checkout = checkout(&trial.project.directory);
-    let missing = find_missing(&trial.project, running, &values, &*checkout);
+    let (project, checkout) = (&trial.project, &*checkout);
+    let sources = Sources::of(project, checkout, running.record);
+    let missing = Search {
+        project,
+        running,
+        texts: &texts,
+        checkout,
+        sources,
+    }
+    .run(&values);
     let kept = missing.iter().filter(|it| it.0.is_kept);
     options.fallbacks = Vec::from_iter(
         kept.filter_map(|(it, value)| fallback(&it.variable.name, value, &it.env_file)),
@@ -217,7 +330,8 @@ fn is_lost(missing: &Missing) -> bool {
 
 /// The name by which `--keep` and `--accept` know the variable, with the others of its file.
 pub(super) fn group(missing: &Missing) -> &String {
-    match missing.can_be_kept && !missing.variable.file.is_empty() {
+    let file = &missing.variable.file;
+    match missing.can_be_kept && !file.is_empty() && missing.instead != *file {
         true => &missing.variable.file,
         false => &missing.variable.name,
     }
