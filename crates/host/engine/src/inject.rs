@@ -26,9 +26,7 @@ pub enum MountPoints {
     /// They stay for ever, as in Docker.
     #[default]
     Ignored,
-    /// Those that are marked and no longer used are removed.
-    Removed,
-    /// New ones are marked too, and a file of the volume that a tree hides is reported.
+    /// They are marked, and removed when they are no longer used. A file of the volume that a tree hides is reported.
     Marked,
 }
 

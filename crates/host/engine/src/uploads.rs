@@ -118,7 +118,6 @@ struct Start<'a> {
 impl Start<'_> {
     fn prepare(&mut self, name: &str, volume: &Path) -> io::Result<()> {
         let (root, config) = (OwnedFd::from(File::open(volume)?), self.config);
-        let marks = self.injected.mount_points == MountPoints::Marked;
         let here = |target: &Path| place(config, target).filter(|it| it.0.name == name);
         let open = |path: &Path| rooted::open(&root, path, OFlags::PATH, Links::Refused);
         for tree in &mut self.injected.trees {
@@ -136,7 +135,7 @@ impl Start<'_> {
                 continue;
             }
             // In another kind of volume, the Compose file itself hides it.
-            if marks && mount.labels.contains_key(DIRECTORY_LABEL) && is_hidden(&file, upload)? {
+            if mount.labels.contains_key(DIRECTORY_LABEL) && is_hidden(&file, upload)? {
                 self.hidden
                     .insert(format!("{} in volume {name}", path.display()));
             }
@@ -156,10 +155,7 @@ impl Start<'_> {
             !users.is_empty()
         };
         mount_points::sweep(&root, Path::new(""), &is_used)?;
-        for path in own
-            .iter()
-            .filter(|it| marks && open(it).err() == Some(Errno::NOENT))
-        {
+        for path in own.iter().filter(|it| open(it).err() == Some(Errno::NOENT)) {
             mount_points::create(&root, path)?;
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use engine::{ContainerConfig, Engine, Injected, MountKind, MountPoints, NetworkMode, VolumeError};
 use model::assignment::AssignedTask;
-use notation::mounts::{DIRECTORY_LABEL, PROTECTED_LABEL, WRITABLE_UPLOADS_LABEL};
+use notation::mounts::{DIRECTORY_LABEL, PROTECTED_LABEL};
 
 pub(crate) fn adapt(
     engine: &Engine,
@@ -15,10 +15,7 @@ pub(crate) fn adapt(
         for name in engine::lower_ulimits(&mut config.ulimits) {
             tracing::warn!(service = %task.service_name, name, "a ulimit is lowered to this host's");
         }
-        injected.mount_points = match task.service_labels.contains_key(WRITABLE_UPLOADS_LABEL) {
-            true => MountPoints::Marked,
-            false => MountPoints::Removed,
-        };
+        injected.mount_points = MountPoints::Marked;
     }
     if let Some(name) = model::stack::host_name::labelled(&task.service_labels)
         && config.hostname.is_empty()
