@@ -141,8 +141,9 @@ pub(crate) fn in_the_way(state: &Store, view: &Store, name: &str) -> Vec<Service
         };
         starts
             && !next.handover.is_leaving
-            && old.spec.excludes(&next.spec)
-            && !view.tasks_of_service(&next.id).any(has_run_beside)
+            && (view.takes_over(next, old)
+                || old.spec.excludes(&next.spec)
+                    && !view.tasks_of_service(&next.id).any(has_run_beside))
     };
     let leaving = state.handing_over(name).filter(|it| it.handover.is_leaving);
     let running = leaving.filter(|it| !it.is_idle() && !it.spec.is_one_off());

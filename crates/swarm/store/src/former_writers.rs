@@ -5,9 +5,9 @@
 //! run side by side on the volume never wait for each other.
 
 use crate::Store;
-use model::service::{RevisionCause, UpdateOrder};
+use model::service::{Revision, RevisionCause, UpdateOrder};
 use model::stack::{self, StackCause, StackRevision};
-use model::{Claim, Service, ServiceSpec, Task};
+use model::{Claim, Service, ServiceSpec, Task, Timestamp};
 
 fn writes(service: &Service, spec: &ServiceSpec, volume: &str) -> bool {
     let volumes = spec.local_volumes(&service.id);
@@ -18,17 +18,25 @@ fn may_take_over(service: &Service) -> bool {
     service.spec.replicas() == 1 && service.spec.asks_for_protection()
 }
 
-/// Whether the service has the volume only because it was rolled back.
-fn has_regained(service: &Service, volume: &str) -> bool {
-    let [.., undone, last] = &service.history[..] else {
-        return false;
+/// The revision that has last given the service the volume; `None` if all that it remembers have it.
+fn gain<'a>(service: &'a Service, volume: &str) -> Option<&'a Revision> {
+    let history = &service.history;
+    let without = (history.iter()).rposition(|it| !writes(service, &it.spec, volume))?;
+    history.get(without + 1)
+}
+
+/// When a rollback has given the service the volume back, if that is why it has it.
+fn regained_at(service: &Service, volume: &str) -> Option<Timestamp> {
+    let is_rollback = |it: &&Revision| {
+        matches!(
+            it.cause,
+            RevisionCause::Rollback(_) | RevisionCause::FailedUpdate
+        )
     };
-    matches!(
-        last.cause,
-        RevisionCause::Rollback(_) | RevisionCause::FailedUpdate
-    ) && undone.spec.task.container.mounts != service.spec.task.container.mounts
-        && writes(service, &service.spec, volume)
-        && !writes(service, &undone.spec, volume)
+    // Most services have never been rolled back, and this test is cheaper.
+    service.history.iter().find(is_rollback)?;
+    let revision = gain(service, volume).filter(is_rollback)?;
+    Some(revision.created_at)
 }
 
 /// Whether both have run at the same time, by the leaders' clocks.
@@ -91,7 +99,9 @@ impl Store {
             })
         };
         let deploys = |name| self.stack(name).into_iter().flat_map(|it| &it.revisions);
-        has_regained(service, volume)
+        let has_had_it_at =
+            |time| gain(other, volume).map_or(other.meta.created_at, |it| it.created_at) <= time;
+        regained_at(service, volume).is_some_and(has_had_it_at)
             && service.id != other.id
             && service.spec.replicas() == 1
             && may_take_over(other)
@@ -103,11 +113,21 @@ impl Store {
             && !self.have_shared(service, other, volume)
     }
 
+    /// Whether `next` gets a protected volume that `old` writes to, and that the two have never shared.
+    pub fn takes_over(&self, next: &Service, old: &Service) -> bool {
+        let is_passed =
+            |volume: &str| writes(old, &old.spec, volume) && !self.have_shared(next, old, volume);
+        [next, old].iter().all(|it| it.spec.replicas() == 1)
+            && (may_take_over(next) || may_take_over(old))
+            && (next.spec.local_volumes(&next.id).iter())
+                .any(|it| it.writable && is_passed(&it.name))
+    }
+
     /// The service that has got the volume since the spec to which the service of `task` was rolled back.
     pub fn later_writer(&self, task: &Task, claim: &Claim) -> Option<&Service> {
         let service = self
             .service(&task.service)
-            .filter(|it| has_regained(it, &claim.volume))?;
+            .filter(|it| regained_at(it, &claim.volume).is_some())?;
         let mut others = self.services_in(stack::of(&service.spec.labels)?);
         others
             .find(|it| self.competes(service, it, &claim.volume))

@@ -494,7 +494,7 @@ impl<'a> Placer<'a> {
         {
             let stack = model::stack::of(&later.spec.labels).unwrap_or_default();
             return Err(waits(&format!(
-                "service {} has its volume now; deploy again, or run 'starling stack rollback {stack}'",
+                "service {} has its volume now; deploy the file with that service again, or run 'starling stack rollback {stack}'",
                 later.spec.name
             )));
         }

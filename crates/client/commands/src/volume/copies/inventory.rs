@@ -87,7 +87,7 @@ impl Inventory {
         let current_size = current.and_then(|it| it.size);
         entries.extend(members.map(|member| {
             let mut entry = of_standby(member, is_sync, now);
-            // The size that a standby reports is that of its last catching up.
+            // The size that a standby reports is up to a minute old.
             if member.in_step {
                 entry.size = current_size.or(entry.size);
             }

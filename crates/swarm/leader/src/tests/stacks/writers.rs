@@ -3,7 +3,7 @@
 use super::*;
 use crate::tests::deployers::ask;
 use crate::writers::{Conflict, shared};
-use model::container::{MountKind, VolumeOptions};
+use model::container::{Mount, MountKind, VolumeOptions};
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::CLAIM_LABEL;
 use model::volume::storage::SHARED_MOUNTS_LABEL;
@@ -333,6 +333,9 @@ fn a_service_that_is_rolled_back_alone_does_not_join_the_volumes_new_writer() {
                 to: None,
             });
             assert_eq!(only_writer(&mut h), writer);
+            let forced = changed(&saved("app", "all"), |it| it.force_update = 1);
+            h.update(&super::id(&h, "app"), forced).unwrap();
+            assert_eq!(only_writer(&mut h), writer);
             assert!(
                 h.reason(&super::id(&h, "app"))
                     .contains("stack rollback shop")
@@ -345,6 +348,68 @@ fn a_service_that_is_rolled_back_alone_does_not_join_the_volumes_new_writer() {
         h.send(request(&h, StackAction::Rollback(1)));
         assert_eq!(only_writer(&mut h), "shop_app");
     }
+}
+
+#[test]
+fn a_split_is_undone_and_repeated_beside_a_shared_volume_and_with_start_first() {
+    let with_sockets = |spec: ServiceSpec| {
+        let sockets = mounting(app("", ""), "sockets");
+        changed(&spec, |it| {
+            (it.container.mounts).extend(sockets.task.container.mounts.iter().map(|it| Mount {
+                target: "/run".into(),
+                ..it.clone()
+            }));
+        })
+    };
+    let starting_first = ServiceSpec {
+        update: Some(model::service::UpdateConfig {
+            order: model::service::UpdateOrder::StartFirst,
+            ..app("db", "pg").update_config()
+        }),
+        ..saved("db", "pg")
+    };
+    let writers = |h: &Harness| {
+        let tasks = h.store.tasks_using(h.store.claim("shop_data").unwrap());
+        String::from_iter(tasks.map(|it| &*it.service_name))
+    };
+    let becomes = |h: &mut Harness, name: &str| {
+        let end = h.now + LONG;
+        while h.now < end {
+            assert!(["", "shop_app", "shop_db"].contains(&&*writers(h)));
+            if !(h.commit() || h.work()) {
+                h.advance(Duration::from_millis(50));
+            }
+        }
+        assert_eq!(writers(h), name);
+    };
+    let whole = [saved("app", "all")];
+    for split in [
+        [app("app", "web"), saved("db", "pg")].map(with_sockets),
+        [app("app", "web"), starting_first],
+    ] {
+        let mut h = swarm_with(&whole);
+        for is_rollback in [true, false] {
+            h.send(deployment(&h, &split, &[], None));
+            becomes(&mut h, "shop_db");
+            h.send(match is_rollback {
+                true => request(&h, StackAction::Rollback(1)),
+                false => deployment(&h, &whole, &["db"], None),
+            });
+            becomes(&mut h, "shop_app");
+            assert_eq!(images(&h), "app=all");
+        }
+    }
+}
+
+#[test]
+fn a_service_that_is_added_after_a_rollback_does_not_wait() {
+    let mut h = swarm_with(&[saved("app", "all")]);
+    deploy(&mut h, &[app("app", "web"), saved("db", "pg")], &[]);
+    roll_back(&mut h, 1);
+    h.advance(LONG);
+    let tool = h.create(saved("tool", "shell"));
+    h.advance(LONG);
+    assert_eq!(h.running(&tool).len(), 1, "{}", h.reason(&tool));
 }
 
 #[test]
