@@ -61,6 +61,7 @@ mod services_further;
 mod services_in_full;
 mod stack_builds;
 mod stack_history;
+mod stack_restores;
 mod stacks;
 mod standbys;
 mod transfers;

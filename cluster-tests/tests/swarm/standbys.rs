@@ -1,5 +1,6 @@
 //! Standby copies and failovers, on real hosts. The gate runs a few, and `scripts/slow` the others. Needs root.
 
+mod backups;
 mod damage;
 mod drill;
 mod faults;

@@ -234,6 +234,8 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     servers.extend(tcp.serve(&api, &stop));
     let users = crate::user_port::serve(api.clone(), swarm.clone(), stop.clone());
     servers.push(isolation::plain::spawn(users));
+    let restores = api::restore_stacks(api.clone(), swarm.watch_stack_restores(), stop.clone());
+    servers.push(isolation::plain::spawn(restores));
     let manager = Peer::Manager {
         allows_privileged: config.allow_privileged_services,
     };

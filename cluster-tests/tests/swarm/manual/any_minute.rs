@@ -104,7 +104,10 @@ fn a_dropped_table_and_a_lost_host_come_back() -> Result<()> {
     let restored = has_one_moment(&reader)?;
     ensure!(restored >= before, "{restored} of {before} rows");
 
-    reader.sh("starling volume release before_data before_uploads
+    let copied = "starling service exec before_db psql -XAtc 'select count(*) from orders'";
+    ensure!(number(&reader, copied)? == restored);
+
+    reader.sh("starling stack rm --detach=false before && starling volume rm before_data before_uploads
         starling service exec shop_web rm /uploads/lines; starling service exec shop_db psql -Xc 'drop table orders'
         starling service update --force shop_web")?;
     has_load(&reader)?;

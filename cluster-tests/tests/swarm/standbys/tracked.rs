@@ -19,7 +19,7 @@ const WRITE: &str = "/usr/bin/python3 /shared/random-writes.py write";
 const BACK_UP: &str = "starling volume backup create data";
 
 /// Sets the destination, and makes the directory of the writer.
-fn prepare(host: &Host, shared: &Path) -> Result<()> {
+pub(super) fn prepare(host: &Host, shared: &Path) -> Result<()> {
     let shared = shared.display();
     sh(host, &format!("mkdir -p {shared} ../backups; cp {REPOSITORY}/scripts/lib/random-writes.py {shared}; : >{shared}/progress
         echo correct horse battery >pass; starling volume backup target set $(realpath ../backups) --passphrase-file pass"))
@@ -89,6 +89,25 @@ fn a_skipped_block_is_never_a_changed_block() -> Result<()> {
         )
     })?;
     story.step("backups follow the writes", || backs_up(host, shared, 3))?;
+    story.step("a skipped directory is never a changed one", || {
+        for change in [
+            "mkdir -p a/b/c d e; echo 1 >a/b/c/f; echo 2 >d/g; ln -s g d/l; echo 3 >e/h",
+            "echo 4 >>a/b/c/f",
+            "mv a/b d/",
+            "ln d/b/c/f e/f",
+            "echo 5 >>e/f; rm e/f",
+            "rm -r e; mkdir e",
+            "chmod 700 d/b/c; mv d/b e/; mv d a/",
+        ] {
+            let list = "find . -printf '%p %m %y\\n' -type f -exec cat {} + | sort";
+            sh(host, &format!("starling exec db sh -ec 'mkdir -p /data/tree; cd /data/tree; {change}'; {BACK_UP}"))?;
+            has_right_bytes(host, shared)?;
+            let [live, copy] = ["data/volumes/data/_data", "copy/volume"].map(|it| sh(host, &format!("cd {it}/tree; {list}")));
+            let (live, copy) = (live?, copy?);
+            ensure!(live == copy, "after {change}:\n{live}\n\n{copy}");
+        }
+        Ok(())
+    })?;
     story.step("the daemon, the server and the host crash", || {
         host.kill_daemon()?;
         writes(shared)?;
@@ -265,31 +284,21 @@ fn after_schedule(state: &dyn Fn() -> Result<Value>) -> Result<Value> {
 fn uploads_nothing(host: &Host, state: &dyn Fn() -> Result<Value>) -> Result<Value> {
     let last = || anyhow::Ok(state()?["LastGood"].clone());
     // A lock would change its directory's time.
-    let destination = || {
-        sh(
-            host,
-            "date -u +%H; find ../backups/data -printf '%p %T@\\n' | sort",
-        )
-    };
-    loop {
-        let before = last()?;
-        sh(host, BACK_UP)?;
-        let (requested, files) = (last()?, destination()?);
-        ensure!(
-            requested["ID"] != before["ID"],
-            "a request has made no backup"
-        );
-        let (scheduled, after) = (after_schedule(state)?, destination()?);
-        // The first backup of each hour is always made.
-        if requested["Time"].as_str().map(|it| &it[11..13]) == after.get(..2) {
-            ensure!(
-                after == files && scheduled["LastGood"]["ID"] == requested["ID"],
-                "{scheduled}\n\n{files}\n\n{after}"
-            );
-            ensure!(scheduled["Failure"].is_null(), "{scheduled}");
-            return Ok(requested["ID"].clone());
-        }
-    }
+    let destination = || sh(host, "find ../backups/data -printf '%p %T@\\n' | sort");
+    let before = last()?;
+    sh(host, BACK_UP)?;
+    let (requested, files) = (last()?, destination()?);
+    ensure!(
+        requested["ID"] != before["ID"],
+        "a request has made no backup"
+    );
+    let (scheduled, after) = (after_schedule(state)?, destination()?);
+    ensure!(
+        after == files && scheduled["LastGood"]["ID"] == requested["ID"],
+        "{scheduled}\n\n{files}\n\n{after}"
+    );
+    ensure!(scheduled["Failure"].is_null(), "{scheduled}");
+    Ok(requested["ID"].clone())
 }
 
 #[test]

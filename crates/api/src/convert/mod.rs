@@ -66,7 +66,7 @@ fn nanos(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
-fn timestamp(at: model::Timestamp) -> api_types::Timestamp {
+pub(crate) fn timestamp(at: model::Timestamp) -> api_types::Timestamp {
     api_types::Timestamp::from_unix_nanos(at.0)
 }
 

@@ -102,6 +102,14 @@ pub(crate) fn notes(steps: &[RollbackStep<'_>]) -> Vec<String> {
     notes
 }
 
+/// Those of templates are left out, since the ID of a removed service is not known.
+fn written_volumes(revision: &StackRevision) -> Vec<String> {
+    let mounts = (revision.services.iter()).flat_map(|it| &it.spec.task.container.mounts);
+    let written =
+        mounts.filter(|it| it.is_claimable() && !it.read_only && !it.source.contains("{{"));
+    Vec::from_iter(BTreeSet::from_iter(written.map(|it| it.source.clone())))
+}
+
 pub(crate) fn revision(
     stack: &Stack,
     revision: &StackRevision,
@@ -160,6 +168,7 @@ pub(crate) fn revision(
                 .unwrap_or_default(),
             message: it.message.clone(),
         }),
+        volumes: with_diff.then(|| written_volumes(revision)),
         services,
     }
 }

@@ -46,7 +46,9 @@ fn here(route: &str) -> &'static [UserRole] {
         | "swarm.backup_schedule" => &[Viewer],
 
         "service.run" | "volume.backup" | "stack.protection" => &[Deployer],
-        "stack.list" | "stack.history" | "swarm.problems" => &[Viewer, Deployer],
+        "stack.list" | "stack.history" | "stack.inspect_restore" | "swarm.problems" => {
+            &[Viewer, Deployer]
+        }
         "stack.deploy" | "stack.rollback" | "stack.promote" | "stack.forget" => &[Deployer],
 
         // Clients use `registry.inspect` to pin an image to its digest.
@@ -188,6 +190,7 @@ mod tests {
         --d DELETE /stacks/{name}/history
         --d POST /stacks/{name}/deploy
         --d POST /stacks/{name}/rollback
+        -vd GET /stacks/{name}/restore
         --d POST /stacks/{name}/promote
         mvd GET /tasks
         -vd GET /tasks/{id}

@@ -16,7 +16,7 @@ use crate::routes::{
     service_update, services, swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
 use crate::routes::{notify, one_off, port_forward, reboots, what_if};
-use crate::routes::{stack_list, stack_protection, stacks};
+use crate::routes::{stack_copy, stack_list, stack_protection, stack_restore, stacks};
 use crate::{body, build};
 use http::StatusCode;
 use model::SecretOrConfigKind::{Config, Secret};
@@ -278,6 +278,9 @@ pub(super) static ROUTES: &[Route] = routes! {
     DELETE "/stacks/{name}/history"  "stack.forget"   Write Service Client |call, name| stacks::forget(call, name).await;
     POST   "/stacks/{name}/deploy"   "stack.deploy"   Write Service Client |call, name| stacks::deploy(call, name).await;
     POST   "/stacks/{name}/rollback" "stack.rollback" Write Service Client |call, name| stacks::rollback(call, name).await;
+    GET    "/stacks/{name}/restore"  "stack.inspect_restore" Read Service Client |call, name| stack_restore::inspect(call, name).await;
+    POST   "/stacks/{name}/restore"  "stack.restore"  Write Service Client |call, name| stack_restore::begin(call, name).await;
+    POST   "/stacks/{name}/copy"     "stack.copy"     Write Service Client |call, name| stack_copy::start(call, name).await;
     POST   "/stacks/{name}/promote"  "stack.promote"  Write Service Client |call, name| stacks::promote(call, name).await;
 
     GET "/tasks"           "task.list"    Read Task Client |call| tasks::list(call).await;

@@ -21,7 +21,7 @@ pub(super) fn all(nodes: &[FoundNode]) -> impl Iterator<Item = (&Node, &VolumeCo
 }
 
 /// The claim of a volume in the answer to [`Query::Claims`].
-pub(super) fn claim_of<'a>(found: &'a Found, volume: &str) -> Option<&'a Arc<Claim>> {
+pub(crate) fn claim_of<'a>(found: &'a Found, volume: &str) -> Option<&'a Arc<Claim>> {
     let at = (found.claims).binary_search_by(|claim| claim.volume.as_str().cmp(volume));
     found.claims.get(at.ok()?)
 }

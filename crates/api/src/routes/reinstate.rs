@@ -22,6 +22,7 @@ const MAX_ANSWER_BYTES: usize = 4096;
 /// the same host is retired. One on another host stays as a released copy.
 /// - Query `copy` (`Required<String>`): The name of the retired volume.
 /// - Query `backup` (`String`): The full ID of the backup that it was restored from. The later backups are held.
+/// - Query `until` (`String`): The time until which it was the volume. It then continues the backups of that time.
 /// - Query `node` (`String`): The node that has it; required in a swarm.
 /// - Query `force` (`bool`): Takes the claim from a node that is lost.
 /// - Query `noClaim` (`bool`): Is refused in a swarm, where the copy always gets the claim.
@@ -45,9 +46,16 @@ pub(crate) async fn reinstate(mut call: Call, name: &str) -> Result<Response<Bod
     if is_dry_run {
         return Ok(body::json(&VolumeReinstated::default()));
     }
+    let until = Some(call.query.get("until")).filter(|it| !it.is_empty());
+    let until = until
+        .map(|it| super::volume_backups::restore::until(&call.api, it))
+        .transpose()?;
     let import = Import::with_new_claim(&mut call, name).await?;
     let files = match call.query.get("backup") {
-        "" => import.copy(&copy).map_or(Files::Other, Files::Copy),
+        "" => (until
+            .map(Files::Former)
+            .or(import.copy(&copy).map(Files::Copy)))
+        .unwrap_or(Files::Other),
         id => Files::Backup {
             id,
             is_of_swarm: false,

@@ -61,7 +61,18 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
     let host_names = super::stack_host_names::of(api, stack, &nodes).await?;
     let asked = call.query.get("volumes").split_terminator(',');
     let is_admin = !crate::scope::is_deployer(&api.actor);
+    let own = claims
+        .iter()
+        .filter(|it| may_see && it.service.starts_with(&prefix));
+    let stretch = own
+        .filter_map(|it| it.backups.as_ref()?.stretch())
+        .max_by_key(|it| it.every);
     Ok(json(&StackProtection {
+        has_auto_backups: nodes.iter().all(|node| node.has(Feature::AutoBackups)),
+        backups_every: stretch.map_or(0, |it| {
+            i64::try_from(it.every.as_nanos()).unwrap_or(i64::MAX)
+        }),
+        backups_stretched_by: stretch.map(|it| it.by.name().into()).unwrap_or_default(),
         data: may_see.then(|| data_of(stack, asked.collect(), is_admin, &nodes, &claims)),
         keeps_records,
         record: history.as_deref().and_then(record_of),

@@ -23,12 +23,15 @@ use std::time::Duration;
 const STALE: u64 = u64::MAX;
 
 /// The history and the services of a stack.
-async fn find(api: &Api, name: &str) -> Result<(Arc<Stack>, Vec<Arc<Service>>), ApiError> {
+pub(crate) async fn find(
+    api: &Api,
+    name: &str,
+) -> Result<(Arc<Stack>, Vec<Arc<Service>>), ApiError> {
     let found = api.swarm.query(Query::Stack(name.into())).await?;
     Ok((found.stack.unwrap_or_default(), found.services))
 }
 
-fn write(name: &str, after: u64, action: StackAction) -> Write {
+pub(crate) fn write(name: &str, after: u64, action: StackAction) -> Write {
     Write::Stack(StackWrite {
         name: name.into(),
         after,
@@ -49,9 +52,12 @@ pub(crate) async fn history(call: Call, name: &str) -> Result<Response<Body>, Ap
 /// Route `stack.forget`: Removes the history of a stack that has no services, and the volumes of a disposable one.
 /// - Response 204
 pub(crate) async fn forget(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
-    let after = find(&call.api, name).await?.0.number();
+    let stack = find(&call.api, name).await?.0;
+    let after = stack.number();
     let is_disposable = |it: Arc<model::Cluster>| it.users.disposable.contains_key(name);
-    if after > 0 || (call.api.swarm.query(Query::Cluster).await?.cluster).is_some_and(is_disposable)
+    if after > 0
+        || stack.restore.is_some()
+        || (call.api.swarm.query(Query::Cluster).await?.cluster).is_some_and(is_disposable)
     {
         call.api
             .write(write(name, after, StackAction::Forget))

@@ -29,6 +29,7 @@ fn record(fake: &Fake, stack: &str, service: &str) {
         })
     });
     fake.state().stack = Some(Arc::new(Stack {
+        restore: None,
         name: stack.into(),
         revisions: revisions.into(),
         ..Default::default()

@@ -127,6 +127,9 @@ impl VolumeBackups for Fake {
     ) -> Result<api_types::volume_backup::Files, Error> {
         unreachable!("only refusals are tested")
     }
+    async fn search(&self, _: Access, _: Vec<String>, _: String) -> Result<Option<String>, Error> {
+        unreachable!("only refusals are tested")
+    }
     async fn hold(&self, _: Access, _: Vec<String>, _: bool) -> Result<(), Error> {
         unreachable!("only refusals are tested")
     }

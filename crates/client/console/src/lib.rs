@@ -7,6 +7,7 @@ pub mod inspect;
 pub mod listing;
 pub mod machines;
 mod output;
+pub mod past;
 pub mod pretty;
 pub mod program;
 pub mod progress_lines;

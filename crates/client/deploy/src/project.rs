@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use compose::{Files, Loaded, Options, Project, Warning};
 
@@ -48,7 +48,7 @@ impl Files for Disk {
         if !is_pipe {
             return Disk::read_now(path);
         }
-        let mut piped = PIPED.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut piped = isolation::lock(&PIPED);
         if !piped.contains_key(path) {
             piped.insert(path.into(), Disk::read_now(path)?);
         }

@@ -75,6 +75,19 @@ pub struct Baseline {
     pub mark: Mark,
     /// The inodes of the files.
     pub files: BTreeSet<u64>,
+    /// The inodes of the directories that it has with all below them.
+    pub directories: BTreeSet<u64>,
+    /// The bytes of the files, without holes.
+    pub bytes: u64,
+}
+
+/// A directory of a [`PartialCopy`] that has no file with several names below it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct CopiedDirectory {
+    /// Its inode in the volume.
+    pub inode: u64,
+    /// Whether it is left empty, because the baseline has it and nothing below it has changed.
+    pub is_left_out: bool,
 }
 
 /// Describes a copy of a volume that has only the blocks that a [`Baseline`] lacks.
@@ -84,6 +97,10 @@ pub struct PartialCopy {
     pub mark: Mark,
     /// By the inode in the copy: the inode in the volume, and the blocks that the copy has.
     pub files: BTreeMap<u64, (u64, BlockSet)>,
+    /// By the inode in the copy.
+    pub directories: BTreeMap<u64, CopiedDirectory>,
+    /// [`Changes::touched`] since the baseline's mark.
+    pub touched: BTreeSet<u64>,
 }
 
 impl BlockSet {

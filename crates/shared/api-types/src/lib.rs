@@ -34,6 +34,7 @@ pub mod secret_or_config;
 pub mod service;
 pub mod stack;
 pub mod stack_record;
+pub mod stack_restore;
 pub mod standby;
 pub mod starling;
 pub mod swarm;

@@ -48,6 +48,12 @@ go_json! {
         outdated: String = "Outdated" omitempty,
         /// Whether a stack can be kept on one host, which needs 0.7.0 on all nodes.
         keeps_together: bool = "KeepsTogether" omitempty,
+        /// Whether backups can have `every=auto`, which needs 0.7.0 on all nodes.
+        has_auto_backups: bool = "HasAutoBackups" omitempty,
+        /// The nanoseconds between the backups of the stack's volumes, if `every=auto` has stretched them.
+        backups_every: i64 = "BackupsEvery" omitempty,
+        /// Why; see `StretchedBy` of a volume's backups.
+        backups_stretched_by: String = "BackupsStretchedBy" omitempty,
         /// The number of nodes that are not drained or paused.
         hosts: u64 = "Hosts",
         /// The median of the round trips from this manager to the other ones, in nanoseconds; 0 if none has answered.
@@ -90,6 +96,8 @@ go_json! {
         failure: Option<StackFailure> = "Failure" omitempty,
         /// A rollback or a return has that of the revision which it restores.
         source: Option<StackSource> = "Source" omitempty,
+        /// The names of the local volumes to which its services write. Daemons before 0.7.0 omit it.
+        volumes: Option<Vec<String>> = "Volumes" omitempty,
         /// By name, with those that this revision removed.
         services: Vec<StackService> = "Services",
     }

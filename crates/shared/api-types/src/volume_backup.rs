@@ -52,6 +52,8 @@ go_json! {
     pub struct State {
         /// The nanoseconds between two backups; absent if they are made only on request.
         every: i64 = "Every" omitempty,
+        /// Why `every=auto` has a longer interval than a minute: `cpu`, `pause`, `uploads` or `untracked`.
+        stretched_by: String = "StretchedBy" omitempty,
         /// When a user asked for a backup that has not begun.
         requested: Option<Timestamp> = "Requested" omitempty,
         /// What a requested backup or check waits for.
@@ -91,6 +93,8 @@ go_json! {
         backup: Backup = "Backup",
         /// What to know about the choice of that backup.
         warnings: Vec<String> = "Warnings" omitempty,
+        /// The last time at which the volume was found unchanged since that backup, if a later one has recorded that.
+        unchanged_until: Option<Timestamp> = "UnchangedUntil" omitempty,
         /// The entries of a directory, or the one file.
         files: Vec<File> = "Files",
         /// The number of further entries.
@@ -166,6 +170,10 @@ go_json! {
         added: u64 = "Added",
         /// The ID of the swarm that made it; absent for a host without one, and for 0.4.0.
         swarm: String = "Swarm" omitempty,
+        /// The ID of the run that made it.
+        run: String = "Run" omitempty,
+        /// The other volumes of that run's snapshot. Backups before 0.7.0 name none.
+        taken_with: Vec<String> = "TakenWith" omitempty,
         /// Its snapshot file cannot be read, so only its ID is known. Only with `damaged=1`.
         damaged: bool = "Damaged" omitempty,
         /// Why nothing may delete it, if so: `manual`, `shrunk` if the next one was much smaller, or `passed-over` by a
@@ -215,5 +223,16 @@ go_json! {
         lineage: Vec<String> = "Lineage" omitempty,
         /// For a restore: it replaces the volume that was backed up, so the node holds the backups that it passes over.
         keeps_history: bool = "KeepsHistory" omitempty,
+    }
+}
+
+/// [`State::stretched_by`] in words.
+pub fn stretch_reason(stretched_by: &str) -> &str {
+    match stretched_by {
+        "cpu" => "minutes would take over a tenth of a core",
+        "pause" => "each pauses the writers for over a second",
+        "uploads" => "minutes would upload over 10 GB a day",
+        "untracked" => "the volume's writes are not tracked",
+        other => other,
     }
 }

@@ -82,11 +82,17 @@ impl Write {
                     StackAction::Deploy(_) => "deploy",
                     StackAction::Rollback(_) => "rollback",
                     StackAction::RollbackCode(_) => "rollback",
+                    // A restore's own steps would displace root's records.
+                    StackAction::Restore(ref it) if it.since != crate::Timestamp::default() && !it.is_cancelled => {
+                        return WriteDescription { action: None, object: Name(&write.name), feature: Some(Feature::StackRestores) };
+                    }
+                    StackAction::Restore(_) => "restore",
                     StackAction::Promote => "promote",
                     StackAction::Forget => "forget",
                 };
                 let feature = match write.action {
                     StackAction::RollbackCode(_) => Feature::CodeRollbacks,
+                    StackAction::Restore(_) => Feature::StackRestores,
                     _ => Feature::Stacks,
                 };
                 ("stack", verb, Name(&write.name), Some(feature))

@@ -191,6 +191,8 @@ features! {
     StackRecords:     "the record of a protected stack",      V0_7, Managers | AllNodes;
     OneHost:          "stacks that stay on one host",         V0_7, Managers | AllNodes;
     AsUnderCompose:   "the names and uploads of a protected stack, as under Compose", V0_7, Managers | AllNodes;
+    StackRestores:    "restores that the swarm carries out",  V0_7, Managers | AllNodes;
+    AutoBackups:      "every=auto",                           V0_7, Managers | AllNodes;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

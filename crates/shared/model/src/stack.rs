@@ -4,10 +4,12 @@ mod code;
 pub mod disposable;
 mod history;
 pub mod host_name;
+mod restore;
 mod rollback;
 mod switches;
 
 pub use history::*;
+pub use restore::{MAX_RESTORED_VOLUMES, RestorePhase, RestoredVolume, StackRestore};
 pub use rollback::RollbackStep;
 pub use switches::switches;
 

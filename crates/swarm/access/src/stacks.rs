@@ -30,6 +30,7 @@ pub(crate) fn write(view: &Store, grant: &Grant, write: &mut StackWrite) -> Verd
             let mut waiting = view.services_in(name).filter(|it| it.canary.is_some());
             waiting.try_for_each(|it| service::existing(view, grant, it))
         }
+        StackAction::Restore(_) => require(false, || "only an admin restores a stack".into()),
         StackAction::Forget => Ok(()),
     }
 }

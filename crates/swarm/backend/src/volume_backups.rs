@@ -109,6 +109,13 @@ pub trait VolumeBackups: Send + Sync + 'static {
     ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error>;
     /// What a backup has at this path, without `Backup`.
     async fn files(&self, access: Access, id: String, path: String) -> Result<Files, Error>;
+    /// The first of these IDs whose backup has `path`.
+    async fn search(
+        &self,
+        access: Access,
+        ids: Vec<String>,
+        path: String,
+    ) -> Result<Option<String>, Error>;
     /// Holds the backups with these full IDs, or lifts their holds.
     async fn hold(&self, access: Access, ids: Vec<String>, is_held: bool) -> Result<(), Error>;
     /// Holds the backups that a restore passes over.

@@ -5,12 +5,14 @@
 //! begins. Keys from the leader are never written to disk.
 
 mod check;
+mod costs;
 mod follow;
 pub(crate) mod images;
 mod job;
 mod local;
 pub(crate) mod own_disk;
 mod run;
+mod safeguards;
 mod turns;
 mod unchanged;
 
@@ -42,6 +44,7 @@ pub struct Backups {
     local: LocalBackups,
     turns: Turns,
     last: unchanged::LastBackups,
+    costs: costs::Costs,
     /// When the repository of images was last examined here.
     images_examined: Arc<Mutex<Option<Timestamp>>>,
 }
@@ -55,6 +58,7 @@ impl Backups {
             local,
             turns: Turns::default(),
             last: unchanged::LastBackups::default(),
+            costs: costs::Costs::default(),
             images_examined: Arc::default(),
         }
     }
@@ -90,16 +94,19 @@ pub(crate) fn shown(backup: repository::Backup) -> StoredBackup {
         lineage: backup.description.lineage,
         follows: backup.description.follows,
         swarm: backup.description.swarm,
+        run: backup.description.run,
+        taken_with: backup.description.taken_with,
+        idle: (backup.description.idle).map(|(id, at)| (id, model::Timestamp(at))),
         hold: backup.hold.map(|hold| match hold {
             repository::Hold::Manual => Hold::Manual,
             repository::Hold::Shrunk => Hold::Shrunk,
             repository::Hold::PassedOver => Hold::PassedOver,
         }),
-        restore: backup.restore.map(|restore| Restore {
+        restores: Vec::from_iter(backup.restores.into_iter().map(|restore| Restore {
             at: restore.at,
             from: restore.from,
             is_of_swarm: restore.is_of_swarm,
-        }),
+        })),
     }
 }
 
@@ -205,6 +212,15 @@ impl backend::VolumeBackups for Backups {
             .map_err(refused)
     }
 
+    async fn search(
+        &self,
+        access: Access,
+        ids: Vec<String>,
+        path: String,
+    ) -> Result<Option<String>, Error> {
+        repository::search(access, ids, path).await.map_err(refused)
+    }
+
     async fn files(&self, access: Access, id: String, path: String) -> Result<Files, Error> {
         let (files, omitted) = repository::files(access, id, path).await.map_err(refused)?;
         let files = files.into_iter().map(|file| File {
@@ -231,19 +247,7 @@ impl backend::VolumeBackups for Backups {
     }
 
     async fn record_restore(&self, access: Access, departure: Departure) -> Result<(), Error> {
-        let Restore {
-            at,
-            from,
-            is_of_swarm,
-        } = departure.restore;
-        let restore = repository::Restore {
-            at,
-            from,
-            is_of_swarm,
-        };
-        let recorded =
-            repository::record_restore(access, departure.newest, restore, departure.outdated);
-        recorded.await.map_err(refused)
+        safeguards::record(access, departure).await.map_err(refused)
     }
 
     async fn forget(

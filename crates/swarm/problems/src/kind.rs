@@ -156,6 +156,8 @@ kinds! {
         "claims are on, or no service needs them";
     VolumeSplit "volume-split" "volumes" "Several hosts have data under a volume's name, or will have"
         "one host has the data, or the mount opts out of claims";
+    RestoreStuck "restore-stuck" "volumes" "A restore of a stack cannot go on"
+        "it goes on, or is undone";
     SecondWriter "second-writer" "volumes" "Services of different stacks, or one and its former self, write to the same protected volume"
         "one of them is removed, has no replicas or only reads, or names the other in `starling.writes-with`";
     LabelDenied "label-denied" "volumes" "A deployer's label would affect a volume that its stack does not own"

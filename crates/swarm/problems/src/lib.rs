@@ -97,7 +97,7 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     all.extend(reboots::of_swarm(view, &facts.reboots, now));
     all.extend(facts.root_expiry.and_then(|at| upkeep::of_root(at, now)));
     all.extend(upkeep::of_swarm(view, cluster, now));
-    all.extend(stacks::of_swarm(view));
+    all.extend(stacks::of_swarm(view, now));
     all.extend(tunnels::unencrypted(view, cluster));
     for of_spare in [false, true] {
         all.extend(tunnels::unreached(view, cluster, facts, of_spare));

@@ -1,12 +1,20 @@
-//! Deploys of stacks that have failed.
+//! Deploys of stacks that have failed, and restores that are stuck.
 
-use crate::{Kind, since};
+use crate::{GRACE, Kind, since};
+use model::Timestamp;
 use model::problem::Problem;
-use model::stack::Stack;
+use model::stack::{RestorePhase, Stack};
 use store::Store;
 
-pub(crate) fn of_swarm(view: &Store) -> impl Iterator<Item = Problem> {
-    let all = view.stacks().flat_map(|it| [returned(it), mixed(view, it)]);
+pub(crate) fn of_swarm(view: &Store, now: Timestamp) -> impl Iterator<Item = Problem> {
+    let all = view.stacks().flat_map(move |it| {
+        [
+            returned(it),
+            mixed(view, it),
+            restore(it, now),
+            abandoned(view, it),
+        ]
+    });
     all.flatten().map(|it| Problem {
         stack: it.subject.clone(),
         ..it
@@ -33,6 +41,56 @@ fn returned(stack: &Stack) -> Option<Problem> {
         revision.since,
         Kind::StackReturned.warning(name, text, remedy),
     ))
+}
+
+fn restore(stack: &Stack, now: Timestamp) -> Option<Problem> {
+    let (name, restore) = (&stack.name, stack.open_restore()?);
+    let why = match restore.obstacle.as_str() {
+        // Copying takes as long as the data needs.
+        "" if restore.phase == RestorePhase::Copying || now.since(restore.since) < GRACE => {
+            return None;
+        }
+        "" => "it takes too long",
+        why => why,
+    };
+    let mut text = format!(
+        "the restore of stack {name} is stuck in {}: {why}",
+        restore.phase.name()
+    );
+    if !restore.stopped.is_empty() {
+        text += &format!("; it has stopped {}", restore.stopped.join(", "));
+    }
+    let remedy = format!(
+        "it goes on by itself once that is mended; {}",
+        match restore.at {
+            Some(_) => format!("'starling stack restore --undo {name}' returns to the former data"),
+            None => format!("'starling stack restore --undo --force {name}' gives the undo up"),
+        }
+    );
+    Some(since(
+        restore.since,
+        Kind::RestoreStuck.error(name, text, remedy),
+    ))
+}
+
+/// A restore that has ended in the middle of its switch, and has left its services stopped.
+fn abandoned(view: &Store, stack: &Stack) -> Option<Problem> {
+    let (name, restore) = (
+        &stack.name,
+        stack
+            .restore
+            .as_ref()
+            .filter(|it| !it.is_open() && it.may_be_mixed())?,
+    );
+    let mut services = restore
+        .stopped
+        .iter()
+        .filter_map(|it| view.service_by_name(it));
+    services.any(|it| it.spec.stopped.is_some()).then(|| {
+        let text = format!("the volumes of stack {name} may be from different times, and its services stay stopped: {}", restore.obstacle);
+        let remedy = format!("repeat 'starling stack restore', and then run 'starling service start {}'", restore.stopped.join(" "));
+        Kind::RestoreStuck.error(name, text, remedy)
+    })
 }
 
 fn mixed(view: &Store, stack: &Stack) -> Option<Problem> {

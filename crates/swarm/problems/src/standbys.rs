@@ -188,9 +188,18 @@ fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
         ));
     }
     let age = human_duration(failover.age?).to_lowercase();
-    let problem = format!(
+    let mut problem = format!(
         "volume {volume} has failed over to a copy that was {age} old, and any later writes are only in {name} on {host}"
     );
+    if claim
+        .backups
+        .as_ref()
+        .is_some_and(|it| it.last_good.is_some())
+    {
+        problem += &format!(
+            ", and in any backups since that copy, which 'starling volume backup ls {volume}' shows as held"
+        );
+    }
     let remedy = format!("recover what you need, then {removal}");
     Some(since(
         failover.since,

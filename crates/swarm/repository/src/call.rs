@@ -1,7 +1,9 @@
 //! The daemon's side of a call: starts a child process, sends it the request, and reads its progress and its outcome.
 
 use crate::protocol::{self, DATA, DATA_BYTES, GRACE, Input, MESSAGE, Message, Request, Work};
-use crate::{Backup, Description, Error, File, Inventory, OnProgress, Refreshed, Result, Source};
+use crate::{
+    Backup, Description, Error, File, Inventory, Made, OnProgress, Refreshed, Result, Source,
+};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
@@ -37,13 +39,31 @@ pub fn back_up(
     description: Description,
     progress: OnProgress,
 ) -> BoxFuture<'static, Result<Backup>> {
-    let work = |input| Work::BackUp(input, description);
+    Box::pin(async move {
+        Ok(make_backup(access, source, description, progress)
+            .await?
+            .backup)
+    })
+}
+
+/// As [`back_up`], with what else its process knows.
+///
+/// # Errors
+/// As [`back_up`].
+pub fn make_backup(
+    access: Access,
+    source: Source,
+    description: Description,
+    progress: OnProgress,
+) -> BoxFuture<'static, Result<Made>> {
+    let work = |input| Work::BackUp(Box::new(input), Box::new(description));
     Box::pin(async move {
         let mut made = match source {
             Source::Directory {
                 snapshot,
                 live,
                 partial,
+                shortcut,
                 max_shrink,
                 verify,
             } => {
@@ -51,6 +71,7 @@ pub fn back_up(
                     snapshot,
                     live,
                     partial,
+                    shortcut,
                     max_shrink,
                 });
                 let (mut process, mut input) = Process::start(access, work, progress).await?;
@@ -65,9 +86,12 @@ pub fn back_up(
                 run(access, work(Input::Stream(name)), Some(data), progress).await?
             }
         };
-        made.backups
-            .pop()
-            .ok_or_else(|| Error::other("no backup was made"))
+        let backup = made.backups.pop();
+        Ok(Made {
+            backup: backup.ok_or_else(|| Error::other("no backup was made"))?,
+            others: made.backups,
+            cpu: made.cpu,
+        })
     })
 }
 
@@ -82,15 +106,18 @@ pub fn refresh(
     progress: OnProgress,
 ) -> BoxFuture<'static, Result<Refreshed>> {
     let work = Work::Refresh { server, live };
-    Box::pin(async move { Ok(run(access, work, None, progress).await?.refreshed) })
+    Box::pin(async move {
+        let Inventory { refreshed, cpu, .. } = run(access, work, None, progress).await?;
+        Ok(Refreshed { cpu, ..refreshed })
+    })
 }
 
-/// Checks that the repository still has all data of the backup `id`, which is the last one of a served volume. Nothing is
-/// written, not even a lock.
+/// Checks that the repository still has all data of the backup `id`, which is the last one of a served volume. Once in
+/// an hour, it also reads the packs and blocks that a backup would compare. It takes no lock.
 ///
 /// # Errors
 /// If only a new backup could show that the data is there. That is the case if the repository has lost or changed a file,
-/// and once in each hour, when the indexes must be read again.
+/// and once a day, when the indexes must be read again.
 pub fn confirm(
     access: Access,
     live: std::path::PathBuf,
@@ -157,7 +184,14 @@ pub fn check(
     progress: OnProgress,
 ) -> BoxFuture<'static, Result<()>> {
     let percent = if read_data { 100 } else { 0 };
-    check_share(access, Share { first: 0, percent }, progress)
+    check_share(
+        access,
+        Share {
+            percent,
+            ..Share::default()
+        },
+        progress,
+    )
 }
 
 /// As [`check`], but reads only the packs that belong to the given share.
@@ -166,10 +200,18 @@ pub fn check(
 /// As [`check`].
 pub fn check_share(
     access: Access,
-    Share { first, percent }: Share,
+    Share {
+        first,
+        percent,
+        limit,
+    }: Share,
     progress: OnProgress,
 ) -> BoxFuture<'static, Result<()>> {
-    let work = Work::Check { first, percent };
+    let work = Work::Check {
+        first,
+        percent,
+        limit,
+    };
     Box::pin(async move { run(access, work, None, progress).await.map(drop) })
 }
 
@@ -245,6 +287,21 @@ pub fn files(
     })
 }
 
+/// The ID of the first of these backups that has `path`.
+///
+/// # Errors
+/// If the repository cannot be read.
+pub fn search(
+    access: Access,
+    ids: Vec<String>,
+    path: String,
+) -> BoxFuture<'static, Result<Option<String>>> {
+    Box::pin(async move {
+        let mut found = run(access, Work::Search { ids, path }, None, Arc::new(drop)).await?;
+        Ok(found.backups.pop().map(|it| it.id))
+    })
+}
+
 /// Gives these backups a manual hold, or without `is_held` lifts one hold of each. If a backup has several,
 /// [`crate::Hold::Shrunk`] is lifted first.
 ///
@@ -270,8 +327,8 @@ pub fn pass_over(access: Access, ids: Vec<String>) -> BoxFuture<'static, Result<
     })
 }
 
-/// Records a restore, and attaches the record to the volume's `newest` backup. Deletes the records that are attached to the
-/// `outdated` backups.
+/// Records a restore, and attaches the record to the volume's `newest` backup. Lifts [`crate::Hold::PassedOver`] from the
+/// `resumed` backups.
 ///
 /// # Errors
 /// If the repository cannot be changed.
@@ -279,12 +336,12 @@ pub fn record_restore(
     access: Access,
     newest: String,
     restore: crate::Restore,
-    outdated: Vec<String>,
+    resumed: Vec<String>,
 ) -> BoxFuture<'static, Result<()>> {
     let work = Work::RecordRestore {
         newest,
         restore,
-        outdated,
+        resumed,
     };
     Box::pin(async move { run(access, work, None, Arc::new(drop)).await.map(drop) })
 }
@@ -354,7 +411,7 @@ struct Process {
 enum Next {
     Data(Bytes),
     HasRead,
-    End(Inventory),
+    End(Box<Inventory>),
 }
 
 impl Process {
@@ -387,7 +444,7 @@ impl Process {
                 Ok((_, json)) => match serde_json::from_slice(&json).map_err(Error::other)? {
                     Message::Progress(progress) => (self.progress)(progress),
                     Message::HasRead => return Ok(Next::HasRead),
-                    Message::Outcome(outcome) => break Some(outcome),
+                    Message::Outcome(outcome) => break Some(*outcome),
                 },
                 Err(error) if error.kind() == io::ErrorKind::Other => {
                     return Err(Error::other(error));
@@ -405,12 +462,12 @@ impl Process {
                 "the repository's process ended early ({status}): see the daemon's log, and whether the host ran out of memory"
             )))
         };
-        outcome.unwrap_or_else(died).map(Next::End)
+        outcome.unwrap_or_else(died).map(Box::new).map(Next::End)
     }
 
     async fn outcome(&mut self) -> Result<Inventory> {
         match self.next().await? {
-            Next::End(found) => Ok(found),
+            Next::End(found) => Ok(*found),
             Next::Data(_) | Next::HasRead => Err(Error::other(UNEXPECTED)),
         }
     }

@@ -23,17 +23,22 @@ mod walk;
 
 use crate::protocol::{self, MESSAGE, Message, Request, Work};
 use crate::{Error, Inventory, Result};
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
 use session::Session;
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::{Mutex, OnceLock};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The process's nice value. Without a class of its own for I/O, the kernel lowers that priority with it.
 const NICE: i32 = 10;
 /// When memory runs out, the kernel ends a backup before the daemon or a container of its size.
 const OOM_SCORE: &str = "500";
+/// The requests for small files that are under way at once.
+const PARALLEL_REQUESTS: usize = 16;
 
 /// Runs the request on the standard input. It looks up no names of users or groups.
 pub fn main() -> ExitCode {
@@ -57,7 +62,7 @@ pub fn main() -> ExitCode {
     match Session::start(&socket, access) {
         Ok(session) => session.end(run(session, work)),
         Err(error) => {
-            let outcome = serde_json::to_vec(&Message::Outcome(Err(error)));
+            let outcome = serde_json::to_vec(&Message::Outcome(Box::new(Err(error))));
             let _ = socket.write_all(&protocol::frame(MESSAGE, &outcome.unwrap_or_default()));
             ExitCode::FAILURE
         }
@@ -68,7 +73,7 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
     let mut found = Inventory::default();
     match work {
         Work::BackUp(input, description) => {
-            (found.backups).push(save::back_up(session, input, &description)?);
+            found.backups = save::back_up(session, *input, &description)?;
         }
         Work::Refresh { server, live } => {
             found.refreshed = tracked::refresh(session, &volume_fs::Server(server), &live)?;
@@ -80,22 +85,65 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
         }
         Work::Examine(since) => found = examine::examine(session, since)?,
         Work::Forget(ids) => maintain::forget(session, &ids)?,
-        Work::Check { first, percent } => {
-            maintain::check(session, model::volume::backup::Share { first, percent })?
-        }
+        Work::Check {
+            first,
+            percent,
+            limit,
+        } => maintain::check(
+            session,
+            model::volume::backup::Share {
+                first,
+                percent,
+                limit,
+            },
+        )?,
         Work::Hold { ids, is_held } => holds::set(session, &ids, is_held)?,
         Work::PassOver(ids) => holds::pass_over(session, &ids)?,
         Work::RecordRestore {
             newest,
             restore,
-            outdated,
-        } => restores::record(session, &newest, restore, &outdated)?,
+            resumed,
+        } => restores::record(session, &newest, restore, &resumed)?,
         Work::Files { id, path } => found.files = archive::list(session, &id, &path)?,
+        Work::Search { ids, path } => found.backups.extend(archive::search(session, &ids, &path)?),
         Work::Repair { force } => found.damaged = repair::repair(session, force)?,
         Work::ReadEntry { id, path } => archive::send_entry(session, &id, &path)?,
         Work::Read { id, path, as_tar } => archive::send(session, &id, &path, as_tar)?,
     }
+    if let Ok(used) = getrusage(UsageWho::RUSAGE_SELF) {
+        let micros = (used.user_time() + used.system_time()).num_microseconds();
+        found.cpu = Duration::from_micros(micros.unsigned_abs());
+    }
     Ok(found)
+}
+
+/// Does `work` for each item, until one fails. A server's latency would otherwise add up over a day's backups.
+fn in_parallel<T: Send>(
+    threads: usize,
+    items: impl IntoIterator<Item = T, IntoIter: Send>,
+    work: impl Fn(T) -> Result<()> + Sync,
+) -> Result<()> {
+    let (items, failure) = (Mutex::new(items.into_iter()), OnceLock::new());
+    let next = || {
+        isolation::lock(&items)
+            .next()
+            .filter(|_| failure.get().is_none())
+    };
+    let work = || {
+        while let Some(item) = next() {
+            if let Err(error) = work(item) {
+                failure.get_or_init(|| error);
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 1..threads {
+            // If a thread cannot be started, the others do its work.
+            let _ = std::thread::Builder::new().spawn_scoped(scope, work);
+        }
+        work();
+    });
+    failure.into_inner().map_or(Ok(()), Err)
 }
 
 /// The content of the daemon's next frame.

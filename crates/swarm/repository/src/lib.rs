@@ -21,12 +21,12 @@ mod retention;
 mod tests;
 
 pub use call::{
-    back_up, check, check_share, confirm, examine, files, forget, hold, inventory, list, pass_over,
-    read, read_entry, read_path, record_restore, refresh, repair,
+    back_up, check, check_share, confirm, examine, files, forget, hold, inventory, list,
+    make_backup, pass_over, read, read_entry, read_path, record_restore, refresh, repair, search,
 };
 pub use child::main;
 pub use retention::{expired, is_prune_due};
-pub use volume_fs::changes::Mark;
+pub use volume_fs::changes::{Mark, catalog_of};
 
 use futures_util::future::BoxFuture;
 use model::volume::backup::Progress;
@@ -34,6 +34,7 @@ use model::{Labels, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::io::AsyncRead;
 use volume_fs::changes::{Baseline, PartialCopy};
 
@@ -96,6 +97,8 @@ pub enum Source {
         live: Option<PathBuf>,
         /// Describes the copy if it is partial: it then lacks the blocks that a [`refresh`] of `live` has stored.
         partial: Option<PartialCopy>,
+        /// From that refresh.
+        shortcut: Option<Shortcut>,
         /// If the new backup is smaller than the volume's last one by more than this percentage, the last one is held.
         max_shrink: u32,
         /// Awaited once every file is read. The backup exists only after it has succeeded.
@@ -127,6 +130,10 @@ pub struct Description {
     pub swarm: String,
     /// The run that made it.
     pub run: String,
+    /// The other volumes of that run's snapshot.
+    pub taken_with: Vec<String>,
+    /// The ID of the backup before it, and the nanoseconds at which the volume was last found unchanged since that one.
+    pub idle: Option<(String, i64)>,
     /// The volume's labels.
     pub labels: Labels,
 }
@@ -146,13 +153,23 @@ pub struct Backup {
     pub damage: Option<String>,
     /// Why it is held, if it is.
     pub hold: Option<Hold>,
-    /// The last restore that [`record_restore`] has attached to this backup.
-    pub restore: Option<Restore>,
+    /// What [`record_restore`] has attached to this backup, oldest first.
+    pub restores: Vec<Restore>,
     /// Only in the result of [`back_up`]: the ID of the volume's oldest backup with [`Hold::Shrunk`].
     pub shrunk_from: Option<String>,
     /// Only in the result of [`back_up`]: whether the repository has many backups, and an earlier one in this hour. In such
     /// a repository, only the first backup of each hour reads a sample of the data, and may be followed by a prune.
     pub skips_upkeep: bool,
+}
+
+/// The result of [`make_backup`].
+pub struct Made {
+    /// The new backup.
+    pub backup: Backup,
+    /// The repository's other backups, as [`list`] returns them. Empty with [`Backup::skips_upkeep`].
+    pub others: Vec<Backup>,
+    /// The time that it took on a processor.
+    pub cpu: Duration,
 }
 
 /// See [`model::volume::backup::Hold`].
@@ -204,6 +221,8 @@ pub struct Inventory {
     pub files: (Vec<File>, u64),
     /// Only for [`refresh`].
     pub refreshed: Refreshed,
+    /// The time that the work took on a processor.
+    pub cpu: Duration,
 }
 
 /// The result of [`refresh`].
@@ -215,4 +234,19 @@ pub struct Refreshed {
     pub has_untracked_write: bool,
     /// Damage that was found in the repository.
     pub damage: Option<String>,
+    /// Whether it would have listed every file however little had changed, as the first one of each hour does.
+    pub is_periodic: bool,
+    /// Present if so little has changed that nothing was stored yet.
+    pub shortcut: Option<Shortcut>,
+    /// The time that it took on a processor.
+    pub cpu: Duration,
+}
+
+/// What a [`refresh`] that has stored nothing passes on to its backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortcut {
+    /// A moment before the snapshot, so the backup has all writes up to it.
+    pub mark: Mark,
+    /// Some of the repository's files, with their sizes.
+    files: Vec<(String, u64)>,
 }

@@ -4,7 +4,7 @@
 //! sends a request, and for a stream its data and an empty frame. The child sends progress or data, and one outcome.
 //! The backup of a directory also needs an empty frame, which answers [`Message::HasRead`].
 
-use crate::{Description, Inventory, Restore, Result};
+use crate::{Description, Inventory, Restore, Result, Shortcut};
 use model::Timestamp;
 use model::backup::S3Access;
 use model::volume::backup::{Access, KeyBytes, Location, Progress};
@@ -40,7 +40,7 @@ pub(crate) struct Request {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Work {
-    BackUp(Input, Description),
+    BackUp(Box<Input>, Box<Description>),
     Refresh {
         server: PathBuf,
         live: PathBuf,
@@ -56,6 +56,7 @@ pub(crate) enum Work {
     Check {
         first: u32,
         percent: u32,
+        limit: Duration,
     },
     Hold {
         ids: Vec<String>,
@@ -65,10 +66,15 @@ pub(crate) enum Work {
     RecordRestore {
         newest: String,
         restore: Restore,
-        outdated: Vec<String>,
+        resumed: Vec<String>,
     },
     Files {
         id: String,
+        path: String,
+    },
+    /// Finds the first of these backups that has the path.
+    Search {
+        ids: Vec<String>,
         path: String,
     },
     Repair {
@@ -94,6 +100,7 @@ pub(crate) enum Input {
         snapshot: PathBuf,
         live: Option<PathBuf>,
         partial: Option<PartialCopy>,
+        shortcut: Option<Shortcut>,
         max_shrink: u32,
     },
     Stream(String),
@@ -105,7 +112,7 @@ pub(crate) enum Message {
     /// The directory is stored, and only its snapshot file remains to be written.
     HasRead,
     /// The backups that were made or listed, or the damaged ones that were deleted.
-    Outcome(Result<Inventory>),
+    Outcome(Box<Result<Inventory>>),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -71,6 +71,7 @@ impl Fixture {
     async fn back_up_with(&self, live: Option<PathBuf>, later: Duration) -> Result<Backup> {
         let source = Source::Directory {
             partial: None,
+            shortcut: None,
             max_shrink: 50,
             snapshot: self.volume.clone(),
             live,
@@ -170,6 +171,8 @@ fn description(later: Duration) -> Description {
         follows: vec!["earlier".into(), "first".into()],
         swarm: "swarm".into(),
         run: "run".into(),
+        taken_with: vec!["uploads".into()],
+        idle: Some(("before".into(), 7)),
         labels: [("a".into(), "b,c".into())].into(),
     }
 }
@@ -201,6 +204,7 @@ async fn a_backup_is_listed_as_it_was_described_and_stored_privately() {
     let (seen, progress) = std::sync::mpsc::channel();
     let source = Source::Directory {
         partial: None,
+        shortcut: None,
         max_shrink: 50,
         snapshot: it.volume.clone(),
         live: None,
@@ -321,6 +325,7 @@ async fn a_directory_becomes_a_backup_only_once_it_is_verified() {
         let is_answered = answer.is_some();
         let source = Source::Directory {
             partial: None,
+            shortcut: None,
             max_shrink: 50,
             snapshot: it.volume.clone(),
             live: None,

@@ -84,6 +84,10 @@ impl Dirty {
             }
             // Services are checked for their secrets and configs when they are written; a loop needs none of them.
             Event::SecretOrConfig(_) => {}
+            // Tasks and backups wait for a restore.
+            Event::Stack(Changed { old: Some(old), .. }) if old.open_restore().is_some() => {
+                self.room = true;
+            }
             // No task depends on a certificate or on history.
             Event::SiteCertificate(_) | Event::Stack(_) => {}
             // Tasks and services that wait for an address are retried when one may be free.

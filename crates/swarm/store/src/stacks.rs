@@ -34,6 +34,17 @@ impl Store {
         self.tables.stacks.values()
     }
 
+    /// Whether a restore is about to switch the volume, or has switched only some of its volumes. No task and no backup may
+    /// begin on it meanwhile.
+    pub fn is_being_restored(&self, volume: &str) -> bool {
+        self.stacks()
+            .filter_map(|it| it.open_restore())
+            .any(|restore| {
+                (restore.may_be_mixed() || restore.volumes.iter().all(|it| it.is_copied))
+                    && restore.volumes.iter().any(|it| it.name == volume)
+            })
+    }
+
     /// The services of a stack, by ID.
     pub fn services_in<'a>(&'a self, stack: &str) -> impl Iterator<Item = &'a Arc<Service>> {
         self.tables.services_in(stack)

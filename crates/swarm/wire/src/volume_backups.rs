@@ -9,7 +9,7 @@ use model::Claim;
 use model::volume::backup::{
     Access, CheckOutcome, CheckPolicy, CheckedVolume, Checks, ClaimBackups, Destination, Failure,
     Location, News, Order, Policy, Progress, Report, Retention, Run, RunError, Saved, Share,
-    SnapshotOptions, VolumeBackupChange, VolumeBackups,
+    SnapshotOptions, Stretch, VolumeBackupChange, VolumeBackups,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -112,13 +112,14 @@ messages! {
     Checks = objects::BackupChecks { since, is_requested, passed, restored, passes, attempts, attempted, error: AsText }
     CheckPolicy = objects::CheckPolicy { every, percent, command, service }
     CheckedVolume = pb::CheckedVolume { name, backup, share: OrDefault }
-    Share = pb::Share { first, percent }
-    Policy = objects::VolumeBackupPolicy { every, retention: OrDefault, snapshot: SNAPSHOT, check: OmitDefault }
+    Share = pb::Share { first, percent, limit }
+    Policy = objects::VolumeBackupPolicy { every, is_auto, retention: OrDefault, snapshot: SNAPSHOT, check: OmitDefault }
     Retention = objects::Retention { last, hourly, daily, weekly, monthly, yearly, within, max_shrink }
     SnapshotOptions = objects::SnapshotOptions { stop, max_pause, before, before_service }
     Run = objects::VolumeBackupRun { id, node, began, stops, phase, progress: OrDefault, since }
     Progress = objects::BackupProgress { bytes = done, total, steps }
-    Saved = objects::SavedBackup { run, id, at, bytes = size, added, pause, shrunk_from: AsText }
+    Saved = objects::SavedBackup { run, id, at, bytes = size, added, pause, shrunk_from: AsText, stretch, is_first }
+    Stretch = objects::BackupStretch { every, by }
     Failure = objects::BackupFailure { run, at, count, error }
     Access = pb::Access { location: LOCATION, name, master_key, key_file }
     Report = pb::Report { id, volume, news: Required("the news of a backup") }
@@ -148,7 +149,7 @@ oneof! {
 oneof! {
     Order = pb::order::Kind;
     messages {
-        Volumes = Volumes(pb::VolumesOrder) { id, volumes, snapshot: SNAPSHOT, may_snapshot, may_skip }
+        Volumes = Volumes(pb::VolumesOrder) { id, volumes, snapshot: SNAPSHOT, may_snapshot, may_skip, reads_back }
         Check = Check(pb::CheckOrder) { id, volumes, policy: OrDefault }
         Images = Images(pb::ImagesOrder) { id, images }
     }

@@ -23,6 +23,8 @@ pub(in crate::routes) enum Files<'a> {
     Backup { id: &'a str, is_of_swarm: bool },
     /// An old copy of the volume.
     Copy(&'a VolumeCopy),
+    /// The files that the volume had at this time.
+    Former(Timestamp),
     /// Files that are not known to continue a backup.
     Other,
 }
@@ -42,6 +44,7 @@ impl Files<'_> {
                     false,
                 )
             }
+            Files::Former(until) => (owner.choose(all, Some(until)).map(|it| it.backup), false),
             Files::Copy(_) | Files::Other => (None, false),
         };
         Restore {
@@ -69,8 +72,13 @@ impl History {
         all: &[StoredBackup],
         files: Files<'_>,
     ) -> Option<History> {
+        let mut departure = owner.depart(all, files.restore(api, owner, all))?;
+        // Its marks do not show whether it was restored from an earlier backup, so no hold is lifted for it.
+        if matches!(files, Files::Copy(_)) {
+            departure.resumed.clear();
+        }
         Some(History {
-            departure: owner.depart(all, files.restore(api, owner, all))?,
+            departure,
             backend: api.volume_backups.clone()?,
             access: access.clone(),
         })

@@ -306,7 +306,11 @@ fn time(at: Timestamp) -> api_types::Timestamp {
 pub(super) fn shown(backups: &ClaimBackups, now: Timestamp) -> types::State {
     let nanos = |duration: Duration| i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
     types::State {
-        every: backups.policy.every.map_or(0, nanos),
+        every: backups.every().map_or(0, nanos),
+        stretched_by: backups
+            .stretch()
+            .map(|it| it.by.name().into())
+            .unwrap_or_default(),
         requested: backups.requested.map(time),
         waits_for: String::new(),
         run: backups.run.as_ref().map(|run| types::Run {

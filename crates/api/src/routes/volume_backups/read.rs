@@ -188,6 +188,8 @@ pub(super) fn shown(backup: &StoredBackup) -> types::Backup {
         size: backup.bytes,
         added: backup.added,
         swarm: backup.swarm.clone(),
+        run: backup.run.clone(),
+        taken_with: backup.taken_with.clone(),
         hold: match backup.hold {
             Some(Hold::Manual) => "manual",
             Some(Hold::Shrunk) => "shrunk",

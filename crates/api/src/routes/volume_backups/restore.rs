@@ -106,6 +106,7 @@ impl Choice {
 /// - Query `node` (`String`): The node that gets the volume. The default is the node of its claim, or else this host.
 /// - Query `force` (`bool`): Replaces the volume's files, and takes the claim from a node that is lost.
 /// - Query `noClaim` (`bool`): Ignores the volume's claim, and makes none.
+/// - Query `noHold` (`bool`): For a retired copy: holds no backup before that copy becomes the volume.
 /// - Query `label` (`Vec<String>`): More labels for a new volume, each as `KEY=VALUE`.
 /// - Query `ofSwarm` (`bool`): It is part of a swarm's restore. If it passes over backups, the next restore needs `id`.
 /// - Response 200 (`volume_backup::Progress`): One on each line.
@@ -132,7 +133,8 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
         .labels
         .get(RETIRED_LABEL)
         .is_some_and(|of| of == source);
-    let keeps_history = (is_in_place || is_staged) && !destination.paused;
+    let keeps_history =
+        (is_in_place || (is_staged && !call.query.flag("noHold"))) && !destination.paused;
     let is_left_to_manager = match is_in_place {
         true => import
             .remote_node()

@@ -9,7 +9,7 @@ pub mod moves;
 mod standbys;
 pub(crate) mod subtree;
 
-pub use copies::{NewVolumes, TogetherFlags, restore_together};
+pub use copies::{NewVolumes, TogetherFlags, follow_restore, restore_together, undo_restore};
 
 use crate::parse::lists::{key_value, label, map};
 use api_types::volume::{Volume, VolumeCreateRequest, VolumeList, VolumePruneResponse};

@@ -1,5 +1,6 @@
 //! `--protect` and `--https`.
 
+mod backups;
 mod hosts;
 mod keys;
 mod later_data;

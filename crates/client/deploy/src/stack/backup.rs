@@ -1,4 +1,4 @@
-//! `stack deploy --backup` and `stack restore`.
+//! `stack deploy --backup`, and the volumes of a stack.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,34 +6,14 @@ use super::outcome::INTERRUPTED;
 use api_types::service::{Service, ServiceSpec};
 use api_types::starling::VolumeClaim;
 use api_types::volume::VolumeList;
-use clap::Args;
 use client::{Error, Result};
 use commands::volume::backup::create;
-use commands::volume::{NewVolumes, TogetherFlags, restore_together};
 use compose::Project;
 use compose::stack::{self, Stack};
 use console::session::Session;
 
-/// Flags of `stack restore`.
-#[derive(Debug, Clone, Args)]
-#[command(
-    after_help = "The services stop only for the switch, and the present data stays as old copies.\n\nExamples:\n  starling stack restore --at 10m shop\n  starling stack restore --at 2026-01-02T15:04:00Z --as before shop"
-)]
-pub struct RestoreArgs {
-    /// Stack name
-    stack: String,
-    /// Only these volumes, with or without the stack's prefix
-    #[arg(value_name = "VOLUME")]
-    volumes: Vec<String>,
-    #[command(flatten)]
-    flags: TogetherFlags,
-    /// Leave the stack as it is, and create the volumes of a stack with this name
-    #[arg(long = "as", value_name = "STACK", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    other: Option<String>,
-}
-
 /// The sources of the named volumes to which a service writes, each with its claims.
-fn written<'a, 'c>(
+pub(super) fn written<'a, 'c>(
     spec: &'a ServiceSpec,
     claims: &'c [VolumeClaim],
 ) -> Vec<(&'a String, Vec<&'c VolumeClaim>)> {
@@ -52,70 +32,6 @@ fn written<'a, 'c>(
     };
     let own = |source: &str| Vec::from_iter(claims.iter().filter(|it| is_claim_of(source, it)));
     mounts.map(|it| (&it.source, own(&it.source))).collect()
-}
-
-pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result<()> {
-    let stack = &args.stack;
-    let services: Vec<Service> = super::parts(session, "/services", stack).await?;
-    if services.is_empty() {
-        return Err(Error::Failed(format!("nothing found in stack: {stack}")));
-    }
-    let (claims, prefix) = (create::claims(session).await?, format!("{stack}_"));
-    let mut volumes = BTreeMap::new();
-    for (source, own) in services.iter().flat_map(|it| written(&it.spec, &claims)) {
-        volumes.extend(own.is_empty().then_some((source, None)));
-        volumes.extend(own.into_iter().map(|claim| (&claim.volume, Some(claim))));
-    }
-    let short = |volume: &str| volume.strip_prefix(&prefix).unwrap_or(volume).to_owned();
-    let is_named = |volume: &str, name: &String| volume == name || short(volume) == *name;
-    if let Some(name) =
-        (args.volumes.iter()).find(|name| !volumes.keys().any(|it| is_named(it, name)))
-    {
-        return Err(Error::Failed(format!(
-            "no service of stack {stack} writes to a volume {name}"
-        )));
-    }
-    let mut chosen = Vec::new();
-    for (volume, claim) in volumes {
-        let is_asked = args.volumes.iter().any(|name| is_named(volume, name));
-        let state = claim.and_then(|it| it.backups.as_ref());
-        let has_backups = state.is_some_and(|it| it.last_good.is_some() || it.every > 0);
-        match claim {
-            _ if !is_asked && !args.volumes.is_empty() => {}
-            Some(claim) if is_asked || has_backups => chosen.push(claim),
-            None if is_asked => {
-                return Err(Error::Failed(format!(
-                    "volume {volume} has no claim, and so no backups"
-                )));
-            }
-            _ => (session.console).line_err(format!(
-                "WARNING: volume {volume} is not restored, because it has no backups"
-            )),
-        }
-    }
-    if chosen.is_empty() {
-        return Err(Error::Failed(format!(
-            "stack {stack} has no volume with backups: see 'starling volume backup ls'"
-        )));
-    }
-    let new = |other: &String| {
-        let names = chosen
-            .iter()
-            .map(|it| format!("{other}_{}", short(&it.volume)))
-            .collect();
-        super::label(other).map(|label| NewVolumes { names, label })
-    };
-    let new = args.other.as_ref().map(new).transpose()?;
-    let names = new.iter().flat_map(|it| &it.names);
-    for (claim, name) in chosen.iter().zip(names) {
-        if !claim.volume.starts_with(&prefix) {
-            session.console.line_err(format!(
-                "WARNING: the name of volume {0} does not follow the stack's: deploy the copy from a file that has `name: {name}` in place of {0}",
-                claim.volume
-            ));
-        }
-    }
-    restore_together(session, &chosen, &args.flags, new).await
 }
 
 /// Fails if the files would mount a volume in place of the copy that `stack restore --as` has made of it.

@@ -14,6 +14,7 @@ mod outcome;
 mod protect;
 mod rebuilt;
 mod remove;
+mod restore;
 mod secrets_and_configs;
 mod source;
 mod survey;
@@ -84,7 +85,7 @@ pub enum StackCommand {
     /// Return all services of a stack to an earlier revision
     Rollback(switch::RollbackArgs),
     /// Give a stack's volumes the files that they had at an earlier time
-    Restore(backup::RestoreArgs),
+    Restore(restore::RestoreArgs),
     /// Promote the canaries of all services of a stack
     Promote(switch::SwitchArgs),
     /// Remove one or more stacks; only disposable ones lose their volumes
@@ -234,7 +235,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a StackCommand) -> BoxedFutu
             } => list::logs(session, stack, services, flags).await,
             StackCommand::History(args) => history::show(session, args).await,
             StackCommand::Rollback(args) => switch::rollback(session, args).await,
-            StackCommand::Restore(args) => backup::restore(session, args).await,
+            StackCommand::Restore(args) => restore::run(session, args).await,
             StackCommand::Promote(args) => switch::promote(session, args).await,
             StackCommand::Rm { stacks, detach } => {
                 remove::remove(session, stacks, *detach == Some(false)).await

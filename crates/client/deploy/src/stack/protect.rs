@@ -35,6 +35,10 @@ pub(super) struct Flags {
     /// it; '--spread=false' gathers them
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     spread: Option<bool>,
+    /// With --protect: the time between backups, such as 15m. The stack remembers it; 'auto' is each minute unless that
+    /// costs too much
+    #[arg(long, value_name = "INTERVAL", value_parser = protect::backup_interval)]
+    backup_every: Option<String>,
     /// Serve a service under this name with HTTPS. The stack remembers it; 'SERVICE=' removes its names
     #[arg(long, value_name = "SERVICE=NAME[:PORT]", value_parser = Https::parse)]
     https: Vec<Https>,
@@ -73,6 +77,7 @@ impl Flags {
         let given = Options {
             mode: self.protect,
             spread: self.spread,
+            backup_every: self.backup_every.clone(),
             https: self.https.clone(),
             upload: self.upload.iter().cloned().collect(),
             empty: self.empty.iter().cloned().collect(),

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use sandbox::Owners;
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The name of the file or directory in the archive.
 const ENTRY: &[u8] = b"entry";
@@ -69,13 +69,12 @@ impl Engine {
     fn check_not_mounted(&self, name: &str, path: &str) -> Result<(), FilesError> {
         let path = notation::path::absolute("/", path);
         for view in self.list().iter().filter(|it| it.state.is_up()) {
-            let config = &view.record.config;
+            let (config, targets) = (&view.record.config, mount_points(view.state.pid)?);
             let is_affected = |at: &Path, subpath: &str| {
                 let part = notation::path::absolute("/", subpath);
                 let shown = Path::new(&path).strip_prefix(&part).map(|it| at.join(it));
                 (!subpath.is_empty() && Path::new(&part).starts_with(&path))
-                    || shown
-                        .is_ok_and(|it| config.mounts.iter().any(|on| on.target.starts_with(&it)))
+                    || shown.is_ok_and(|it| targets.iter().any(|on| on.starts_with(&it)))
             };
             if crate::volumes::of(config)
                 .any(|(at, it)| it.name == name && is_affected(at, &it.subpath))
@@ -88,6 +87,37 @@ impl Engine {
         }
         Ok(())
     }
+}
+
+/// The paths in a container that have a mount. Only the kernel knows those of its uploads.
+fn mount_points(pid: impl std::fmt::Display) -> io::Result<Vec<PathBuf>> {
+    let table = match std::fs::read(format!("/proc/{pid}/mountinfo")) {
+        // The process has ended meanwhile.
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound | io::ErrorKind::InvalidInput
+            ) =>
+        {
+            Vec::new()
+        }
+        table => table?,
+    };
+    let escapes = [
+        (r"\040", " "),
+        (r"\011", "\t"),
+        (r"\012", "\n"),
+        (r"\134", r"\"),
+    ];
+    let plain = |field: &str| {
+        escapes
+            .iter()
+            .fold(field.to_owned(), |text, (from, to)| text.replace(from, to))
+    };
+    let table = String::from_utf8_lossy(&table);
+    Ok(Vec::from_iter(table.lines().filter_map(|it| {
+        Some(plain(it.split(' ').nth(4)?).into())
+    })))
 }
 
 /// A name in an open directory of a volume.
@@ -295,7 +325,7 @@ mod tests {
         fs::create_dir(root.join("empty")).unwrap();
         fs::write(root.join("file"), "").unwrap();
         assert!(import("empty", &archive("one")[..600]).is_err());
-        assert!(root.join("empty").is_dir());
+        assert!(root.join("empty").metadata().unwrap().is_dir());
         for path in ["empty", "a/b/c"] {
             assert_eq!(import(path, &archive("one")).unwrap(), None);
             assert!(import(path, &archive("two")).is_err());
@@ -334,7 +364,7 @@ mod tests {
     fn a_failure_or_a_file_that_appears_meanwhile_leaves_the_volume_as_it_is() {
         let root = tempfile::tempdir().unwrap();
         let (root, tar) = (root.path(), archive("new"));
-        let place = NameInVolume::find(root, "a").unwrap();
+        let place = NameInVolume::find(root, "a", PathContent::Entry).unwrap();
         let appears = || Ok(fs::write(root.join("a"), "old")?);
         assert!(place.put(&mut &tar[..], false, appears).is_err());
         let refuses = || Err(FilesError::Conflict("no lease".into()));

@@ -179,12 +179,19 @@ impl PreparedSnapshot {
             self.on_thread(copier::check_skipped).await?;
             self.on_thread(copier::finish).await?;
             self.log(pause);
-            let area = self.area.share();
-            let partial = |it: &Copier| Some((it.name.clone(), it.partial_copy()?));
+            let (area, copiers) = (self.area.share(), std::mem::take(&mut self.copiers));
+            let described = isolation::blocking::<_, FilesError>(move || {
+                // The fingerprint comes first, so that it covers the directories that are described.
+                let (fingerprint, mut partial) = (fingerprint_of(&area)?, BTreeMap::new());
+                for copier in copiers {
+                    partial.extend(copier.partial_copy(&area)?.map(|it| (copier.name, it)));
+                }
+                Ok((fingerprint, partial))
+            });
+            let (fingerprint, partial) = described.await?;
             Ok(Snapshot {
-                partial: self.copiers.iter().filter_map(partial).collect(),
-                fingerprint: isolation::blocking::<_, FilesError>(move || fingerprint_of(&area))
-                    .await?,
+                partial,
+                fingerprint,
                 engine: self.engine,
                 area: self.area,
                 taken_at: Timestamp(at.cast_signed()),

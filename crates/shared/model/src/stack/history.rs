@@ -3,6 +3,7 @@
 //! A deploy or a rollback is one proposal, which writes all services and records the revision. So no stack is half
 //! written, and the leader needs no client to finish or to return it. Only the last revision can be open.
 
+use super::StackRestore;
 use crate::handover::Handover;
 use crate::{Meta, SecretOrConfigId, ServiceId, ServiceSpec, TaskId, Timestamp};
 use std::ops::RangeInclusive;
@@ -24,6 +25,8 @@ pub struct Stack {
     pub meta: Meta,
     /// Oldest first, at most [`MAX_REVISIONS`](crate::service::MAX_REVISIONS).
     pub revisions: Vec<Arc<StackRevision>>,
+    /// Its last restore. While that is open, the stack stays without services and revisions too.
+    pub restore: Option<Box<StackRestore>>,
 }
 
 /// The services of a stack at one time.
@@ -144,6 +147,8 @@ pub enum StackAction {
     Rollback(u64),
     /// Gives the services the [code](StackRevision::code_for) of the revision with this number.
     RollbackCode(u64),
+    /// Begins a restore, or records its next step.
+    Restore(Box<StackRestore>),
     /// Promotes all canaries.
     Promote,
     /// Removes the history of a stack that has no services, and the volumes of a [disposable](super::disposable) one.
@@ -206,6 +211,8 @@ pub enum StackStep {
     },
     /// Replaces [`StackSource::record`] of the last revision, after a deploy that has changed no service.
     Amend(String),
+    /// Replaces [`Stack::restore`]. Refused unless it has the next [`StackRestore::step`].
+    Restore(Box<StackRestore>),
     /// Lets a job that has just got an earlier spec count as completed, without a run.
     SkipRun(ServiceId),
     /// Replaces a service's part in handovers.
@@ -312,6 +319,11 @@ impl Stack {
     /// The last revision, if it is open.
     pub fn open(&self) -> Option<&StackRevision> {
         self.last().filter(|it| it.outcome.is_open())
+    }
+
+    /// Its restore, if that has yet to end.
+    pub fn open_restore(&self) -> Option<&StackRestore> {
+        self.restore.as_deref().filter(|it| it.is_open())
     }
 
     /// The revision to which an open atomic deploy would return.

@@ -8,6 +8,7 @@ mod choice;
 mod history;
 mod lineage;
 mod outcome;
+mod pace;
 mod policy;
 mod state;
 
@@ -16,6 +17,7 @@ pub use choice::{Chosen, Hold, Owner, StoredBackup, local_lineage};
 pub use history::{Departure, Restore};
 pub use lineage::whole_lineage;
 pub use outcome::{CheckOutcome, MAX_ERROR_CHARS, RunError};
+pub use pace::{Cost, LONGEST_INTERVAL, SHORTEST_INTERVAL, Stretch, StretchedBy};
 pub use policy::MAX_PAUSE;
 pub use state::{damage_problem, shrink_problem};
 
@@ -81,6 +83,8 @@ pub struct Retention {
 pub struct Policy {
     /// The time between two backups; absent if they are made only on request.
     pub every: Option<Duration>,
+    /// Whether a label has `every=auto`. Then `every` is only the longest interval; see [`ClaimBackups::every`].
+    pub is_auto: bool,
     /// Which backups stay.
     pub retention: Retention,
     /// How snapshots are taken.
@@ -246,6 +250,10 @@ pub struct Saved {
     /// The ID of the last large backup, if the volume has suddenly shrunk since. That backup is held until an
     /// operator has reviewed it.
     pub shrunk_from: Option<String>,
+    /// The interval that the cost of its run needs. A claim has it only with `every=auto`.
+    pub stretch: Option<Stretch>,
+    /// Only in a report: whether its repository had no other backup, as after the destination was emptied.
+    pub is_first: bool,
 }
 
 /// A run that has failed.
@@ -354,7 +362,8 @@ pub enum Order {
     Volumes {
         /// The run.
         id: BackupRunId,
-        /// The volumes whose run has not ended: each claim, without its moves and backups, and its retention.
+        /// The volumes whose run has not ended: each claim, and its retention. A claim lacks its moves and backups, and
+        /// of its standbys it has only an [unsaved failover](Claim::unsaved_failover).
         volumes: Vec<(Arc<Claim>, Retention)>,
         /// How the snapshot is taken. With `stop`, the leader stops the tasks.
         snapshot: SnapshotOptions,
@@ -362,6 +371,8 @@ pub enum Order {
         may_snapshot: bool,
         /// Whether the node may skip the backup if no volume has changed since its last one.
         may_skip: bool,
+        /// Whether a backup counts only once it has been read as a restore reads it.
+        reads_back: bool,
     },
     /// Check the repositories of these volumes. With a command, also restore them, and run that on the copies.
     Check {

@@ -124,14 +124,18 @@ impl DestinationClient {
                 files.retain(|(file, _)| file == name || file.starts_with(&below));
                 Ok(files)
             }
-            Kind::Directory(root) => {
-                let (root, name) = (root.clone(), name.to_owned());
-                on_disk("list", root.join(&name), move |_| {
-                    let mut files = Vec::new();
-                    collect(&root, name, 0, &mut files).map(|()| files)
-                })
-                .await
-            }
+            Kind::Directory(root) => list_directory(root, name, MAX_DEPTH).await,
+        }
+    }
+
+    /// All files of the repository in the sub-folder `name`, as [`DestinationClient::files`] returns them.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn repository_files(&self, name: &str) -> Result<Vec<(String, u64)>> {
+        match &self.0 {
+            Kind::S3(folder) => folder.sizes(&format!("{name}/")).await,
+            Kind::Directory(root) => list_directory(root, name, MAX_DEPTH + 1).await,
         }
     }
 
@@ -150,6 +154,15 @@ impl DestinationClient {
             }
         }
     }
+}
+
+async fn list_directory(root: &Path, name: &str, levels: usize) -> Result<Vec<(String, u64)>> {
+    let (root, name) = (root.to_owned(), name.to_owned());
+    on_disk("list", root.join(&name), move |_| {
+        let mut files = Vec::new();
+        collect(&root, name, levels, &mut files).map(|()| files)
+    })
+    .await
 }
 
 /// Turns "not found" into `None`, but only if the destination's directory exists. Otherwise it may just not be mounted.
@@ -192,16 +205,16 @@ fn entries(directory: &Path) -> io::Result<Vec<String>> {
 fn collect(
     root: &Path,
     name: String,
-    depth: usize,
+    levels: usize,
     files: &mut Vec<(String, u64)>,
 ) -> io::Result<()> {
     let path = root.join(&name);
     match if_exists(root, path.metadata())? {
         Some(found) if found.is_file() && files.len() == MAX_ENTRIES => return Err(too_many()),
         Some(found) if found.is_file() => files.push((name, found.len())),
-        Some(found) if found.is_dir() && depth < MAX_DEPTH => {
+        Some(found) if found.is_dir() && levels > 0 => {
             for entry in entries(&path)? {
-                collect(root, format!("{name}/{entry}"), depth + 1, files)?;
+                collect(root, format!("{name}/{entry}"), levels - 1, files)?;
             }
         }
         _ => {}

@@ -21,7 +21,11 @@ use store::Store;
 const MAX_INJECTED_BYTES: usize = 64 << 20;
 
 /// Labels a service that loses its only replica with that one's [host name](host_name), which would go with its tasks.
-fn with_host_name(view: &Store, service: &Service, mut spec: Arc<ServiceSpec>) -> Arc<ServiceSpec> {
+pub(super) fn with_host_name(
+    view: &Store,
+    service: &Service,
+    mut spec: Arc<ServiceSpec>,
+) -> Arc<ServiceSpec> {
     let needs_it = spec.replicas() == 0
         && spec.labels.contains_key(PROTECTED_LABEL)
         && host_name::labelled(&spec.labels).is_none()
@@ -87,6 +91,7 @@ pub(super) fn update(
     has_room_for_sync(context.view, Some(service), &spec)?;
     schedule_is_valid(&spec)?;
     in_sequence(service.meta.version, version)?;
+    super::stacks::ensure_stays_stopped(context.view, &spec)?;
     let unimplemented = |text: &str| Err(Rejected(ControlError::Unimplemented(text.into())));
     if service.spec.name != spec.name {
         return unimplemented("renaming services is not supported");
@@ -182,6 +187,7 @@ pub(super) fn go_back(
     super::volume_backups::restart_for_sync(&service.spec, &mut spec);
     let (id, version) = (service.id.clone(), service.meta.version);
     validate::not_held_back(&spec, Some(&service.spec))?;
+    super::stacks::ensure_stays_stopped(context.view, &spec)?;
     if !spec.routes.is_empty() && spec.task.uses_host_network() {
         return precondition(
             "the spec to roll back to uses the host's network, which routers cannot reach: remove the service's routes first",

@@ -33,6 +33,10 @@ pub(super) fn check_labels(
     let mut standbys = spec.labels.volumes().standbys.iter().flatten();
     let mut ours = spec.labels.iter().filter(|(key, _)| is_volume_label(key));
     match ours.any(|(key, value)| stored.iter().all(|it| it.labels.get(key) != Some(value))) {
+        true if (spec.labels.volumes().backups.iter().flatten()).any(|it| it.is_auto) => {
+            ensure_managers_have(view, Feature::AutoBackups)?;
+            super::networks::ensure_all_nodes_have(context, Feature::AutoBackups)
+        }
         true if spec.labels.volumes().tracks_writes => {
             ensure_managers_have(view, Feature::TrackedWrites)?;
             super::networks::ensure_all_nodes_have(context, Feature::TrackedWrites)

@@ -3,6 +3,7 @@
 mod checks;
 mod images;
 mod lists;
+mod minutes;
 mod places;
 mod stops;
 mod times;

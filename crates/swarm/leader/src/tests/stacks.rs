@@ -6,6 +6,7 @@ mod first_starts;
 mod handovers;
 mod one_off;
 mod records;
+mod restores;
 mod returns;
 mod rights;
 mod writers;

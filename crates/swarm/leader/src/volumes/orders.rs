@@ -188,7 +188,10 @@ impl Planner {
         wall: Timestamp,
     ) -> Result<Vec<Change>, NotOrdered> {
         if report.volume != IMAGES_REPOSITORY {
-            return backups::report(view, wall, node, report);
+            let is_first = matches!(&report.news, volume_backup::News::Ended { saved: Some(it), .. } if it.is_first);
+            let changes = backups::report(view, wall, node, report)?;
+            self.images.is_in_doubt |= is_first;
+            return Ok(changes);
         }
         let change = self.images.report(view, wall, node, report)?;
         Ok(Vec::from_iter(change))

@@ -207,13 +207,13 @@ impl Loss<'_> {
         let (backups, now) = (claim.backups.as_ref()?, self.before.facts.now);
         crate::volumes::backups::active_destination(self.before.view)?;
         if self.before.is_ideal {
-            return backups.policy.every;
+            return backups.every();
         }
         let is_trusted = !backups.has_failed_check()
             && !backups.is_misdated(now)
             && !self.before.view.keeps_own_backups(&claim.node);
         let saved = backups.last_good.as_ref().filter(|_| is_trusted)?;
-        Some(now.since(saved.at)).max(backups.policy.every)
+        Some(now.since(saved.at)).max(backups.every())
     }
 
     /// Whether the writers of a volume are paused, because neither a leader nor all its standbys renew their lease, or wait

@@ -117,6 +117,7 @@ impl Backups {
                 volumes,
                 snapshot,
                 may_skip,
+                reads_back,
                 ..
             } => {
                 let volumes = volumes.into_iter().map(|(claim, _)| {
@@ -129,6 +130,7 @@ impl Backups {
                     volumes: volumes.collect::<Option<_>>()?,
                     snapshot,
                     may_skip,
+                    reads_back,
                     terms,
                 };
                 Some(run.start(self, owner))
@@ -221,6 +223,7 @@ mod tests {
             snapshot: SnapshotOptions::default(),
             may_snapshot,
             may_skip: false,
+            reads_back: false,
         }
     }
 

@@ -258,6 +258,8 @@ impl Backups {
                 volumes: volumes.collect(),
                 snapshot,
                 may_skip: state.volumes.values().any(|it| it.backups.is_routine_run()),
+                reads_back: (state.volumes.values())
+                    .any(|it| it.backups.run.is_some() && it.backups.last_good.is_none()),
                 terms,
             };
             *job = Some((run.start(self, Arc::new(self.local.clone())), known));

@@ -2,21 +2,24 @@
 
 use super::Backups;
 use super::job::{Job, Owner, Part};
+use super::safeguards;
 use super::turns::Turn;
 use super::unchanged::{LastBackup, LastBackups};
 use engine::{Engine, Snapshot, VolumeMark};
 use model::service::SERVICE_ID_LABEL;
 use model::volume::backup::{
-    Access, News, Phase, Retention, RunError, Saved, SnapshotOptions, local_lineage,
+    Access, News, Phase, Retention, RunError, Saved, SnapshotOptions, Stretch, local_lineage,
 };
 use model::{BackupRunId, Claim, ClaimState, Labels};
 use notation::error::with_causes;
-use repository::{Description, OnProgress, Refreshed, Source};
+use repository::{Backup, Description, Made, OnProgress, Refreshed, Source};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
+
+const HOUR_NANOS: i64 = 3600 * 1_000_000_000;
 
 /// Tells a volume from others that have had its name.
 #[derive(Clone)]
@@ -83,6 +86,8 @@ pub(super) struct Run {
     pub(super) snapshot: SnapshotOptions,
     /// Whether the last backups may stand for this one, if no volume has changed since.
     pub(super) may_skip: bool,
+    /// Whether a backup counts only once it has been read back.
+    pub(super) reads_back: bool,
     pub(super) terms: watch::Receiver<Terms>,
 }
 
@@ -95,15 +100,8 @@ struct Member {
     labels: Labels,
     /// What [`Member::refresh`] has stored before the snapshot. It is empty unless the volume's writes are tracked.
     refreshed: Refreshed,
-}
-
-/// What follows a stored backup.
-enum Next {
-    Prune,
-    /// The volume's part ends without pruning. `damage` is what the backup has found wrong with the repository, if anything.
-    End {
-        damage: Option<String>,
-    },
+    /// See [`Description::idle`].
+    idle: Option<(String, i64)>,
 }
 
 impl Member {
@@ -121,7 +119,10 @@ impl Member {
     }
 
     /// If the volume's writes are tracked, stores what has changed straight from the live volume, before the snapshot is taken.
-    async fn refresh(&self, engine: &Engine) -> Result<Refreshed, String> {
+    async fn refresh(&self, engine: &Engine, swarm: &str) -> Result<Refreshed, String> {
+        if let Identity::Claimed(claim) = &self.identity {
+            safeguards::follow_failover(claim, swarm, &self.access).await?;
+        }
         let (host, name) = (engine.clone(), self.part.name.clone());
         let find = move || Some((host.tracking_server(&name)?, host.volume(&name).ok()?));
         let found = isolation::plain::spawn_blocking(find).await;
@@ -174,6 +175,7 @@ impl Run {
                     turn: Arc::new(turn),
                     labels: Labels::new(),
                     refreshed: Refreshed::default(),
+                    idle: None,
                 });
             }
             self.carry_out(&backups, members, work).await;
@@ -189,7 +191,11 @@ impl Run {
         last: &LastBackups,
         members: &[Member],
     ) -> Option<Vec<Saved>> {
-        if !self.may_skip || self.snapshot.stop || !self.snapshot.before.is_empty() {
+        if !self.may_skip
+            || self.reads_back
+            || self.snapshot.stop
+            || !self.snapshot.before.is_empty()
+        {
             return None;
         }
         let mut all = Vec::<Saved>::new();
@@ -207,22 +213,36 @@ impl Run {
         mut members: Vec<Member>,
         work: Arc<AtomicU64>,
     ) {
-        let Backups { engine, last, .. } = backups;
+        let Backups {
+            engine,
+            last,
+            costs,
+            ..
+        } = backups;
+        let names = Vec::from_iter(members.iter().map(|it| it.part.name.clone()));
         keep_verified(engine, &mut members).await;
         if let Some(all) = self.unchanged(engine, last, &members).await {
             for (member, saved) in members.iter().zip(all) {
                 let saved = Saved {
                     added: 0,
                     pause: Duration::ZERO,
+                    stretch: None,
+                    is_first: false,
                     ..saved
                 };
+                costs.note(&[(&member.part.name, &saved)], Duration::ZERO, false);
                 member.end(Some(saved), None);
             }
             return;
         }
         for member in &mut members {
+            member.idle = last.idle(&member.part.name);
             last.note(engine, &member.part.name, None);
-            match member.part.while_wanted(member.refresh(engine)).await {
+            match member
+                .part
+                .while_wanted(member.refresh(engine, &self.swarm))
+                .await
+            {
                 Some(Ok(refreshed)) => member.refreshed = refreshed,
                 Some(Err(error)) => member.end(None, Some(error)),
                 None => {}
@@ -232,6 +252,7 @@ impl Run {
         if members.is_empty() {
             return;
         }
+        let began = Instant::now();
         let snapshot = match self.take_snapshot(engine, &members, work).await {
             Ok(snapshot) => snapshot,
             Err(error) => {
@@ -240,45 +261,86 @@ impl Run {
                     .for_each(|it| it.end(None, Some(error.clone())));
             }
         };
+        // Its threads are the daemon's, whose time cannot be told apart, so all of its duration counts.
+        let mut cpu = began.elapsed();
         // A volume may have been replaced since the first check. The new volume's files must not enter the old one's lineage.
         keep_verified(engine, &mut members).await;
         members.iter().for_each(|it| it.part.enter(Phase::Saving));
         let mut stored = Vec::new();
         for member in members {
-            let store = self.store(&member, &snapshot);
-            let outcome = member.part.while_wanted(store).await;
-            if let Some(Ok((saved, Next::Prune | Next::End { damage: None }))) = &outcome {
-                let backup = member
-                    .refreshed
-                    .baseline
-                    .as_ref()
-                    .map(|baseline| LastBackup {
-                        saved: saved.clone(),
-                        mark: baseline.mark,
-                        swarm: self.swarm.clone(),
-                        lineage: member.identity.lineage(),
-                    });
-                last.note(engine, &member.part.name, backup);
-            }
-            match outcome {
-                Some(Ok((saved, Next::Prune))) => stored.push((member, saved)),
-                Some(Ok((saved, Next::End { damage }))) => member.end(Some(saved), damage),
+            let store = self.store(&member, &snapshot, &names);
+            match member.part.while_wanted(store).await {
+                Some(Ok((saved, backup))) => stored.push((member, saved, backup)),
                 Some(Err(error)) => member.end(None, Some(error)),
                 None => {}
             }
         }
         // The snapshot is deleted now, because it takes up space and pruning may wait long for a leader.
         drop(snapshot);
-        for (member, saved) in stored {
-            let prune = self.prune(&member, saved.id.clone());
-            match member.part.while_wanted(prune).await {
-                Some(Ok(())) => member.end(Some(saved), None),
-                Some(Err(error)) => {
-                    last.note(engine, &member.part.name, None);
-                    member.end(Some(saved), Some(error.text));
-                }
-                None => {}
-            }
+        let (mut made, mut is_periodic) = (Vec::new(), false);
+        for (member, saved, backup) in &stored {
+            cpu += member.refreshed.cpu + backup.cpu;
+            is_periodic |= member.refreshed.is_periodic;
+            made.push((member.part.name.as_str(), saved));
+        }
+        costs.retain(|name| engine.volume(name).is_ok());
+        let stretch = costs.note(&made, cpu, is_periodic);
+        for (member, mut saved, backup) in stored {
+            let Refreshed {
+                baseline, shortcut, ..
+            } = &member.refreshed;
+            let mark =
+                (shortcut.as_ref().map(|it| it.mark)).or(baseline.as_ref().map(|it| it.mark));
+            saved.stretch = mark.map_or(Some(Stretch::UNTRACKED), |_| stretch);
+            let Some((counts, error)) = member
+                .part
+                .while_wanted(self.follow_up(&member, backup))
+                .await
+            else {
+                continue;
+            };
+            let now = Instant::now();
+            let backup = mark.filter(|_| error.is_none()).map(|mark| LastBackup {
+                saved: saved.clone(),
+                mark,
+                swarm: self.swarm.clone(),
+                lineage: member.identity.lineage(),
+                idle_until: None,
+                made_at: now,
+                confirmed_at: now,
+            });
+            last.note(engine, &member.part.name, backup);
+            member.end(counts.then_some(saved), error);
+        }
+    }
+
+    /// Reads a stored backup back, and prunes. Returns whether it counts, and what has failed.
+    async fn follow_up(&self, member: &Member, made: Made) -> (bool, Option<String>) {
+        let Made { backup, others, .. } = made;
+        if self.reads_back
+            && let Err(error) = safeguards::read_back(&member.access, &backup.id).await
+        {
+            return (false, Some(error));
+        }
+        if let Some(damage) = member.refreshed.damage.clone().or(backup.damage.clone()) {
+            return (true, Some(damage));
+        }
+        // A prune makes many more requests than a shortcut. So one that only time has made due waits for the next hour.
+        let hour = |it: &Backup| it.description.at.0.div_euclid(HOUR_NANOS);
+        let can_wait = self.may_skip
+            && member.refreshed.shortcut.is_some()
+            && !self.retention(member).within.is_zero()
+            && others.last().is_some_and(|it| hour(it) == hour(&backup));
+        let is_frequent = backup.skips_upkeep || can_wait;
+        match is_frequent {
+            true => (true, None),
+            false => (
+                true,
+                self.prune(member, others, backup)
+                    .await
+                    .err()
+                    .map(|it| it.text),
+            ),
         }
     }
 
@@ -310,11 +372,18 @@ impl Run {
         prepared.take().await.map_err(|error| with_causes(&error))
     }
 
-    async fn store(&self, member: &Member, snapshot: &Snapshot) -> Result<(Saved, Next), String> {
+    /// `names` has all volumes of the run, also those that have failed.
+    async fn store(
+        &self,
+        member: &Member,
+        snapshot: &Snapshot,
+        names: &[String],
+    ) -> Result<(Saved, Made), String> {
         let (name, at) = (&member.part.name, snapshot.taken_at());
         let verifier = snapshot.verifier();
         let source = Source::Directory {
             partial: snapshot.partial_copy(name).cloned(),
+            shortcut: member.refreshed.shortcut.clone(),
             snapshot: snapshot.directory(name),
             live: Some(snapshot.live_directory(name)),
             max_shrink: self.retention(member).allowed_shrink(),
@@ -331,29 +400,30 @@ impl Run {
             follows,
             swarm: self.swarm.clone(),
             run: self.id.to_string(),
+            taken_with: names.iter().filter(|it| *it != name).cloned().collect(),
+            idle: member.idle.clone(),
             labels: member.labels.clone(),
         };
         let (access, progress) = (member.access.clone(), member.on_progress());
         let backup = tokio::select! {
             biased;
             why = snapshot.aborted() => return Err(with_causes(&why)),
-            backup = repository::back_up(access, source, description, progress) => backup,
+            backup = repository::make_backup(access, source, description, progress) => backup,
         };
-        let backup = backup.map_err(|error| error.text)?;
+        let made = backup.map_err(|error| error.text)?;
+        let backup = &made.backup;
         let saved = Saved {
             run: self.id.clone(),
-            id: backup.id,
+            id: backup.id.clone(),
             at,
             bytes: backup.bytes,
             added: backup.added,
             pause: snapshot.pause(),
-            shrunk_from: backup.shrunk_from,
+            shrunk_from: backup.shrunk_from.clone(),
+            stretch: None,
+            is_first: made.others.is_empty() && !backup.skips_upkeep,
         };
-        let next = match member.refreshed.damage.clone().or(backup.damage) {
-            None if !backup.skips_upkeep => Next::Prune,
-            damage => Next::End { damage },
-        };
-        Ok((saved, next))
+        Ok((saved, made))
     }
 
     fn retention(&self, member: &Member) -> Retention {
@@ -365,12 +435,22 @@ impl Run {
             .unwrap_or_default()
     }
 
-    async fn prune(&self, member: &Member, new: String) -> Result<(), repository::Error> {
+    async fn prune(
+        &self,
+        member: &Member,
+        mut all: Vec<Backup>,
+        backup: Backup,
+    ) -> Result<(), repository::Error> {
         let retention = || self.retention(member);
         if retention().keeps_all() {
             return Ok(());
         }
-        let all = repository::list(member.access.clone()).await?;
+        let new = backup.id.clone();
+        // The backup may have held its predecessor since it listed the others.
+        match backup.shrunk_from {
+            Some(_) => all = repository::list(member.access.clone()).await?,
+            None => all.push(backup),
+        }
         let lineage = member.identity.lineage();
         let expired = || repository::expired(&all, &self.swarm, &lineage, retention(), &new);
         if !repository::is_prune_due(&all, expired().len()) {

@@ -25,6 +25,7 @@ mod restart;
 mod restore;
 mod role;
 mod route;
+mod stack_restores;
 mod state;
 mod transition;
 mod user_port;

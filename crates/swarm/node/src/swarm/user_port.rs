@@ -60,7 +60,7 @@ impl Swarm {
                 }
                 tokio::select! {
                     _ = phase.changed() => {}
-                    () = cluster_changed(events) => {}
+                    () = changed(events, |it| matches!(it, Event::Cluster(_))) => {}
                     () = sender.closed() => return,
                 }
             }
@@ -95,15 +95,18 @@ impl Swarm {
     }
 }
 
-/// Completes when the cluster object may have changed. Never completes on a node without a manager.
-async fn cluster_changed(events: Option<Receiver<Arc<EventBatch>>>) {
+/// Completes when such an event may have happened. Never completes on a node without a manager.
+pub(super) async fn changed(
+    events: Option<Receiver<Arc<EventBatch>>>,
+    matters: fn(&Event) -> bool,
+) {
     let Some(mut events) = events else {
         return std::future::pending().await;
     };
     let changed = async {
         loop {
             match events.recv().await {
-                Ok(batch) if !batch.events.iter().any(|e| matches!(e, Event::Cluster(_))) => {}
+                Ok(batch) if !batch.events.iter().any(matters) => {}
                 Ok(_) | Err(RecvError::Lagged(_)) => return,
                 Err(RecvError::Closed) => std::future::pending().await,
             }

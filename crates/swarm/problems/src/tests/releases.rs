@@ -46,7 +46,7 @@ fn deployed(outcome: StackOutcome) -> Store {
 }
 
 fn of_stacks(store: &Store) -> String {
-    ids(stacks::of_swarm(store)
+    ids(stacks::of_swarm(store, model::Timestamp::default())
         .filter(|it| it.stack == "shop")
         .collect())
 }

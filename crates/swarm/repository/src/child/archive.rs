@@ -59,6 +59,38 @@ fn find(session: &'static Session, id: &str, path: &str) -> Result<(Blobs, Node)
     Ok((blobs, node))
 }
 
+/// The first of these backups that has `path`. Most of them share their trees, and each of those is read once.
+pub(super) fn search(
+    session: &'static Session,
+    ids: &[String],
+    path: &str,
+) -> Result<Option<crate::Backup>> {
+    let (repository, files) = open(session, Purpose::Restore)?;
+    let mut all = snapshots::SnapshotFiles::new();
+    snapshots::all_beside(session, &mut all)?;
+    let repository = repository.to_indexed().map_err(damage(session))?;
+    let blobs = Blobs::new(session, repository, files);
+    let names = Vec::from_iter(path.split('/').filter(|name| !matches!(*name, "" | ".")));
+    let mut searched = std::collections::BTreeSet::new();
+    'backups: for (id, snapshot) in ids.iter().filter_map(|id| all.get_key_value(id)) {
+        let mut node = blobs.tree(Some(snapshot.tree))?.nodes.pop();
+        for (depth, name) in names.iter().enumerate() {
+            let Some(tree) = node
+                .and_then(|it| it.subtree)
+                .filter(|it| searched.insert((depth, *it)))
+            else {
+                continue 'backups;
+            };
+            let mut entries = blobs.tree(Some(tree))?.nodes.into_iter();
+            node = entries.find(|it| it.name().as_bytes() == name.as_bytes());
+        }
+        if node.is_some() {
+            return Ok(snapshots::backup_of(id, snapshot));
+        }
+    }
+    Ok(None)
+}
+
 fn kind_of(node: &Node) -> &'static str {
     match node.node_type {
         NodeType::File => "file",

@@ -11,7 +11,7 @@ use model::Timestamp;
 use rustic_core::{FileType, Id};
 use std::collections::{BTreeMap, BTreeSet};
 
-const FOLDER: &str = "damaged";
+pub(super) const FOLDER: &str = "damaged";
 /// The record of a failed check.
 pub(super) const FAILED_CHECK: &str = "damaged/check";
 /// The seconds in which backups read each pack back once: 30 days, so that a bucket's traffic is its size per month.

@@ -2,8 +2,8 @@
 //! the backend ends the process.
 
 use super::damage::Survey;
-use super::lock;
 use super::session::{Session, base_name, parse_id};
+use super::{PARALLEL_REQUESTS, in_parallel, lock};
 use crate::{Error, Result};
 use bytes::Bytes;
 use rustic_core::{
@@ -71,9 +71,9 @@ impl Files {
     pub(super) fn remove_expired(&self) -> Result<()> {
         // The mutex is held throughout, so that no other thread deletes an index before these files are gone.
         let mut expired = isolation::lock(&self.expired);
-        for id in expired.iter() {
-            lock::remove(self.session, &format!("snapshots/{id}"))?;
-        }
+        in_parallel(PARALLEL_REQUESTS, expired.iter(), |id| {
+            lock::remove(self.session, &format!("snapshots/{id}"))
+        })?;
         expired.clear();
         Ok(())
     }
@@ -95,11 +95,13 @@ impl Files {
             bytes.map(Bytes::from).ok_or_else(|| self.missing(&file))
         };
         let bytes = if has_trees {
+            let cached = isolation::lock(&self.cache)
+                .iter()
+                .find(|it| it.0 == *pack)
+                .cloned();
+            let whole = cached.map_or_else(|| read(0, MAX_FILE_BYTES), |it| Ok(it.1))?;
             let mut cache = isolation::lock(&self.cache);
-            let whole = match cache.iter().position(|(id, _)| id == pack) {
-                Some(at) => cache.remove(at).unwrap_or_default().1,
-                None => read(0, MAX_FILE_BYTES)?,
-            };
+            cache.retain(|it| it.0 != *pack);
             while cache.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > CACHE_BYTES {
                 cache.pop_front();
             }

@@ -8,12 +8,12 @@
 use super::lock::{self, Purpose};
 use super::open::check_key;
 use super::session::{Session, base_name, is_id};
-use super::snapshots;
+use super::{PARALLEL_REQUESTS, in_parallel, snapshots};
 use crate::{Backup, Description, Error, ErrorKind, Hold, Result, retention};
 use std::collections::{BTreeMap, BTreeSet};
 
 const FOLDER: &str = "held";
-const SHRUNK: &str = ".shrunk";
+pub(super) const SHRUNK: &str = ".shrunk";
 const PASSED: &str = ".passed";
 /// The content of a second file, without a suffix, that a backup with [`PASSED`] gets because 0.5.0 does not know that
 /// suffix. The content distinguishes the file from a manual hold, which is empty.
@@ -49,14 +49,25 @@ pub(super) fn pass_over(session: &'static Session, ids: &[String]) -> Result<()>
     check_key(session)?;
     lock::acquire(session, Purpose::Restore)?;
     let manual = manual(session)?;
-    for id in ids {
+    in_parallel(PARALLEL_REQUESTS, ids, |id| {
         let _changing = isolation::read_lock(&session.changing);
         session.write(&format!("{FOLDER}/{id}{PASSED}"), Vec::new())?;
-        if !manual.contains(id) {
-            session.write(&format!("{FOLDER}/{id}"), STAND_IN.into())?;
+        match manual.contains(id) {
+            true => Ok(()),
+            false => session.write(&format!("{FOLDER}/{id}"), STAND_IN.into()),
         }
-    }
-    Ok(())
+    })
+}
+
+/// Undoes [`pass_over`]. A hold needs no lock to end.
+pub(super) fn resume(session: &Session, ids: &[String]) -> Result<()> {
+    let manual = manual(session)?;
+    in_parallel(PARALLEL_REQUESTS, ids, |id| {
+        if !manual.contains(id) {
+            session.remove(&format!("{FOLDER}/{id}"))?;
+        }
+        session.remove(&format!("{FOLDER}/{id}{PASSED}"))
+    })
 }
 
 pub(super) fn refuse_held(session: &Session, ids: &[String]) -> Result<()> {
@@ -81,7 +92,7 @@ pub(super) fn set(session: &'static Session, ids: &[String], is_held: bool) -> R
         snapshots::get(session, id)?;
     }
     let (held, manual) = (all(session)?, manual(session)?);
-    for id in ids {
+    in_parallel(PARALLEL_REQUESTS, ids, |id| {
         if is_held {
             write(session, id, "")?;
         }
@@ -96,8 +107,8 @@ pub(super) fn set(session: &'static Session, ids: &[String], is_held: bool) -> R
         for ending in ended {
             lock::remove(session, &format!("{FOLDER}/{id}{ending}"))?;
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 /// Holds the volume's last backup if the `new` one, which has `bytes`, is much smaller. Call this before the new backup is
@@ -116,8 +127,8 @@ pub(super) fn guard(
     let last = own.first().map(|&newest| {
         // After a restore, the volume has continued from the restored backup.
         let from = newest
-            .restore
-            .as_ref()
+            .restores
+            .last()
             .and_then(|restore| restore.from.as_ref());
         stored
             .iter()

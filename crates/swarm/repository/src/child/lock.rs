@@ -32,6 +32,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// holder renews it.
 const LISTINGS: usize = 10;
 
+/// How long a look at the own lock counts for deletions. A prune would otherwise make two requests in turn for each file.
+const CONFIRMATION: Duration = Duration::from_secs(1);
+
 /// What a lock is taken for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -52,6 +55,8 @@ pub(super) struct Held {
     written_at: Timestamp,
     /// The same by the monotonic clock, which stops while the host is suspended. The greater of the two ages counts.
     written_instant: Instant,
+    /// When the file was last seen.
+    confirmed: Option<Instant>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -68,8 +73,10 @@ struct LockFile {
 
 pub(super) fn acquire(session: &'static Session, purpose: Purpose) -> Result<()> {
     let (start, mut pauses) = (Instant::now(), Backoff::new(FIRST_PAUSE, MAX_PAUSE));
+    // A backup seldom meets a prune, so it saves the request that looks for one before the lock is written.
+    let mut looks_first = purpose != Purpose::BackUp;
     loop {
-        match attempt(session, purpose) {
+        match attempt(session, purpose, std::mem::replace(&mut looks_first, true)) {
             Ok(()) => break,
             Err(error) if error.kind == ErrorKind::Locked && start.elapsed() < PATIENCE => {
                 let pause = pauses.next_pause();
@@ -89,8 +96,10 @@ pub(super) fn acquire(session: &'static Session, purpose: Purpose) -> Result<()>
     Ok(())
 }
 
-fn attempt(session: &Session, purpose: Purpose) -> Result<()> {
-    check_others(session, purpose)?;
+fn attempt(session: &Session, purpose: Purpose, looks_first: bool) -> Result<()> {
+    if looks_first {
+        check_others(session, purpose)?;
+    }
     match write(session, purpose) {
         Err(_) if purpose == Purpose::Check => return Ok(()),
         written => written?,
@@ -126,6 +135,7 @@ fn write(session: &Session, purpose: Purpose) -> Result<()> {
         file,
         written_at,
         written_instant,
+        confirmed: None,
     });
     old.map_or(Ok(()), |old| session.remove(&old.file))
 }
@@ -146,7 +156,14 @@ pub(super) fn change(session: &Session, change: impl FnOnce() -> Result<()>) -> 
 
 /// Deletes a file, unless the lock may be gone.
 pub(super) fn remove(session: &Session, file: &str) -> Result<()> {
-    confirm(session)?;
+    let mut held = isolation::lock(&session.held);
+    let own = valid(session, &held)?;
+    if own.confirmed.is_none_or(|it| it.elapsed() > CONFIRMATION) {
+        let now = Instant::now();
+        check_exists(session, own)?;
+        held.iter_mut().for_each(|it| it.confirmed = Some(now));
+    }
+    drop(held);
     change(session, || session.remove(file))
 }
 

@@ -5,7 +5,7 @@ use super::lock::{self, Purpose};
 use super::open::{damage as unreadable, failure, open};
 use super::packs::{self, Index};
 use super::session::{Session, is_id, parse_id};
-use super::{both_kinds, damage, holds};
+use super::{PARALLEL_REQUESTS, both_kinds, damage, holds, in_parallel};
 use crate::{Error, ErrorKind, Result};
 use backup::DestinationClient;
 use model::volume::backup::Share;
@@ -13,6 +13,7 @@ use rustic_core::{CheckOptions, CheckResults, FileType, Id, PruneOptions};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 /// The packs that a check has in memory at once.
 const PARALLEL_PACKS: usize = 4;
@@ -76,12 +77,15 @@ fn select(mut packs: Vec<(Id, u32)>, share: Share, changed: &[Id]) -> Vec<(Id, u
 
 pub(super) fn check(session: &'static Session, share: Share) -> Result<()> {
     session.is_checking.store(true, Relaxed);
+    let until = Instant::now()
+        .checked_add(share.limit)
+        .filter(|_| !share.limit.is_zero());
     let (repository, backend) = open(session, Purpose::Check)?;
     let records = damage::records(session)?;
     let changed = Vec::from_iter(records.iter().filter_map(|it| damage::pack_of(it)));
     let packs = select(files::list(session, FileType::Pack)?, share, &changed);
     // This comes first, so that every changed pack is recorded whatever else is damaged.
-    verify_packs(session, packs)?;
+    verify_packs(session, packs, until)?;
     let verify = |file: &str| {
         session
             .runtime
@@ -105,39 +109,36 @@ pub(super) fn check(session: &'static Session, share: Share) -> Result<()> {
     Ok(())
 }
 
-/// Reads these packs. Verifies the hash of each pack, and the blobs that the indexes expect in it.
-fn verify_packs(session: &Session, packs: Vec<(Id, u32)>) -> Result<()> {
+/// Reads these packs, but begins none after `until`. Verifies the hash of each pack, and the blobs that the indexes expect in it.
+fn verify_packs(session: &Session, packs: Vec<(Id, u32)>, until: Option<Instant>) -> Result<()> {
     if packs.is_empty() {
         return Ok(());
     }
-    let mut listed = BTreeMap::new();
-    for (id, _) in files::list(session, FileType::Index)? {
-        let (index, _) = Index::read(session, &id)?.unwrap_or_default();
-        listed.extend(index.packs.into_iter().map(|it| (it.id, it.blobs)));
-    }
+    let listed = Mutex::new(BTreeMap::new());
+    in_parallel(
+        PARALLEL_REQUESTS,
+        files::list(session, FileType::Index)?,
+        |(id, _)| {
+            let (index, _) = Index::read(session, &id)?.unwrap_or_default();
+            isolation::lock(&listed).extend(index.packs.into_iter().map(|it| (it.id, it.blobs)));
+            Ok(())
+        },
+    )?;
+    let listed = std::mem::take(&mut *isolation::lock(&listed));
     session.expect(packs.iter().map(|(_, size)| u64::from(*size)).sum());
-    let pending = Mutex::new(packs);
-    let next = || isolation::lock(&pending).pop();
-    let verify = || {
-        while let Some((id, size)) = next() {
-            if let Some(bytes) = session.or_fail(packs::read(session, &id)) {
-                let mut blobs = listed.get(&id).into_iter().flatten();
-                if packs::id_of(&bytes) != id
-                    || blobs.any(|it| it.intact(session, &bytes).is_none())
-                {
-                    session.note(damage::changed(session, &id));
-                }
+    let in_time = packs
+        .into_iter()
+        .take_while(|_| until.is_none_or(|it| Instant::now() < it));
+    in_parallel(PARALLEL_PACKS, in_time, |(id, size)| {
+        if let Some(bytes) = packs::read(session, &id)? {
+            let mut blobs = listed.get(&id).into_iter().flatten();
+            if packs::id_of(&bytes) != id || blobs.any(|it| it.intact(session, &bytes).is_none()) {
+                session.note(damage::changed(session, &id));
             }
-            session.advance(size.into());
         }
-    };
-    std::thread::scope(|scope| {
-        for _ in 1..PARALLEL_PACKS {
-            // If a thread cannot be started, the others do its work.
-            let _ = std::thread::Builder::new().spawn_scoped(scope, verify);
-        }
-        verify();
-    });
+        session.advance(size.into());
+        Ok(())
+    })?;
     isolation::lock(&session.noted).take().map_or(Ok(()), Err)
 }
 
@@ -180,7 +181,11 @@ mod tests {
     fn consecutive_shares_read_each_pack_once_and_a_small_repository_whole() {
         let mut all =
             Vec::from_iter((0..500_u32).map(|it| (packs::id_of(&it.to_le_bytes()), 16 << 20)));
-        let share = |first, percent| Share { first, percent };
+        let share = |first, percent| Share {
+            first,
+            percent,
+            ..Share::default()
+        };
         assert_eq!(select(all[..4].to_vec(), share(0, 1), &[]).len(), 4);
         assert_eq!(select(all.clone(), share(0, 0), &[all[7].0]), [all[7]]);
         let mut read = [10, 35, 60, 85]

@@ -46,7 +46,17 @@ pub(super) fn open(
     if purpose == Purpose::BackUp && session.ids("keys")?.is_empty() {
         write_key_file(session)?;
     }
-    let hides_damage = matches!(purpose, Purpose::BackUp | Purpose::Restore);
+    open_locked(
+        session,
+        matches!(purpose, Purpose::BackUp | Purpose::Restore),
+    )
+}
+
+/// Opens a repository that exists, for a process that has its lock.
+pub(super) fn open_locked(
+    session: &'static Session,
+    hides_damage: bool,
+) -> Result<(Repository<OpenStatus>, Arc<Files>)> {
     let files = Arc::new(Files::new(session, hides_damage));
     let opened = unopened(session, files.clone())?.open(&credentials(session));
     Ok((opened.map_err(damage(session))?, files))

@@ -21,28 +21,25 @@ fn parse(file: &str) -> Option<(&str, Restore)> {
     (is_id(newest) && matches!(by, "swarm" | "user")).then_some((newest, restore))
 }
 
-/// The last record of each backup that has one.
-pub(super) fn all(session: &Session) -> Result<BTreeMap<String, Restore>> {
-    let mut all = BTreeMap::<String, Restore>::new();
-    for (file, _) in session.list(FOLDER)? {
-        if let Some((id, restore)) = parse(&file)
-            && all.get(id).is_none_or(|known| known.at < restore.at)
-        {
-            all.insert(id.into(), restore);
-        }
+/// The records of each backup that has any, oldest first.
+pub(super) fn all(session: &Session) -> Result<BTreeMap<String, Vec<Restore>>> {
+    let mut all = BTreeMap::<String, Vec<Restore>>::new();
+    for (id, restore) in session.list(FOLDER)?.iter().filter_map(|it| parse(&it.0)) {
+        all.entry(id.into()).or_default().push(restore);
     }
+    all.values_mut().for_each(|it| it.sort_by_key(|it| it.at));
     Ok(all)
 }
 
-/// Writes the record of a restore. Then deletes the older records of the same backup, and those of backups that are
-/// `outdated` or gone. This needs no lock, because no record decides which data is deleted or kept.
+/// Writes the record of a restore, and deletes those of backups that are gone. This needs no lock, because no record
+/// decides which data is deleted or kept.
 pub(super) fn record(
     session: &Session,
     newest: &str,
     restore: Restore,
-    outdated: &[String],
+    resumed: &[String],
 ) -> Result<()> {
-    if !is_id(newest) || restore.from.iter().any(|id| !is_id(id)) {
+    if !is_id(newest) || restore.from.iter().chain(resumed).any(|id| !is_id(id)) {
         return Err(Error::other("a restore must name the full IDs of backups"));
     }
     check_key(session)?;
@@ -52,8 +49,7 @@ pub(super) fn record(
             .iter()
             .filter_map(|(file, _)| Some((file, parse(file)?))),
     );
-    // The new record must have the latest time whatever the clocks show, because a reader may find it before the older ones
-    // are deleted.
+    // The new record must have the latest time whatever the clocks show.
     let earlier = records.iter().filter(|(_, (id, _))| *id == newest);
     let at = earlier.fold(restore.at.0, |at, (_, (_, old))| {
         at.max(old.at.0.saturating_add(1))
@@ -62,10 +58,9 @@ pub(super) fn record(
     let by = if restore.is_of_swarm { "swarm" } else { "user" };
     session.write(&format!("{FOLDER}/{newest}.{at}.{from}.{by}"), Vec::new())?;
     for (file, (id, _)) in records {
-        let is_in = |ids: &[String]| ids.iter().any(|other| other == id);
-        if id == newest || is_in(outdated) || !is_in(&existing) {
+        if !existing.iter().any(|it| it == id) {
             session.remove(file)?;
         }
     }
-    Ok(())
+    super::holds::resume(session, resumed)
 }

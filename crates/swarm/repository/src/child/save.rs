@@ -20,32 +20,34 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
-/// Stores a directory or a stream.
+/// Stores a directory or a stream. Returns [`crate::Made::others`], followed by the new backup.
 pub(super) fn back_up(
     session: &'static Session,
     input: Input,
     description: &Description,
-) -> Result<Backup> {
+) -> Result<Vec<Backup>> {
     let source = Entries {
         session,
         input,
         at: description.at,
     };
     let (stored, last, mut snapshot);
+    let mut catalog = None;
     if let Input::Directory {
         snapshot: root,
         live: Some(live),
         partial: Some(copy),
+        shortcut,
         ..
     } = &source.input
     {
-        let mut builder = TreeBuilder::open(session, live, copy)?;
+        let mut builder = TreeBuilder::open(session, copy, live, shortcut.as_ref())?;
         snapshots::Listing {
             inventory: stored,
             last,
         } = snapshots::all_beside(session, builder.snapshot_files())?;
         snapshot = snapshots::describe(description, last)?;
-        builder.store(root, description.at, &mut snapshot)?;
+        catalog = Some((builder.store(root, description.at, &mut snapshot)?, live));
     } else {
         let (repository, files) = open(session, Purpose::BackUp)?;
         snapshots::Listing {
@@ -70,11 +72,23 @@ pub(super) fn back_up(
             .map_or(0, |it| it.total_bytes_processed);
         shrunk_from = holds::guard(session, &stored.backups, description, bytes, max_shrink)?;
     }
-    let mut backup = snapshots::commit(session, snapshot)?;
+    let mut backup = snapshots::commit(session, &mut snapshot)?;
+    if let Some((mut catalog, live)) = catalog {
+        (catalog.evidence.iter_mut())
+            .for_each(|it| drop(it.snapshots.insert(backup.id.clone(), snapshot.clone())));
+        // The copy was verified only just now. If this fails, the catalog stays right for its earlier mark.
+        let _ = catalog.write(live);
+    }
     backup.shrunk_from = shrunk_from;
     backup.skips_upkeep = skips_upkeep(&stored, description.at);
     backup.damage = isolation::lock(&session.noted).take().map(|it| it.text);
-    Ok(backup)
+    let mut all = if backup.skips_upkeep {
+        Vec::new()
+    } else {
+        stored.backups
+    };
+    all.push(backup);
+    Ok(all)
 }
 
 /// Verifies the packs whose turn to be read back has come since the newest backup, or since `earlier` if that is before it.

@@ -34,6 +34,13 @@ pub(super) const MAX_JSON_BYTES: usize = 4 << 20;
 /// The first byte of a decrypted snapshot, lock or index, if its JSON is compressed.
 const COMPRESSED: u8 = 2;
 
+/// The folders that need not be listed, and their files.
+#[derive(Default)]
+struct KnownFiles {
+    folders: Vec<&'static str>,
+    files: Vec<(String, u64)>,
+}
+
 pub(super) struct Session {
     pub(super) access: Access,
     pub(super) key: RepositoryKey,
@@ -58,6 +65,7 @@ pub(super) struct Session {
     /// arrives after the repository's lock was removed.
     pub(super) changing: RwLock<()>,
     pub(super) held: Mutex<Option<Held>>,
+    known: Mutex<KnownFiles>,
     sending: Mutex<()>,
     ending: Mutex<()>,
 }
@@ -97,6 +105,7 @@ impl Session {
             noted: Mutex::new(None),
             changing: RwLock::new(()),
             held: Mutex::new(None),
+            known: Mutex::default(),
             sending: Mutex::new(()),
             ending: Mutex::new(()),
         }));
@@ -135,7 +144,7 @@ impl Session {
         }
         let code = i32::from(outcome.is_err());
         self.tell(&Message::Progress(self.progress()));
-        self.tell(&Message::Outcome(outcome));
+        self.tell(&Message::Outcome(Box::new(outcome)));
         // The process exits after `GRACE` even if its lock is not removed yet. The next process on this host sees that the
         // holder is gone, and does not wait for the lock.
         let _ = spawn_thread(move || {
@@ -211,13 +220,49 @@ impl Session {
 
     /// The files at or below a name in the repository, with their sizes.
     pub(super) fn list(&self, name: &str) -> Result<Vec<(String, u64)>> {
-        let path = self.path(name);
-        let mut files = self.runtime.block_on(self.destination.files(&path))?;
+        let known = isolation::lock(&self.known);
+        if known.folders.contains(&name) {
+            let is_in_it = |it: &&(String, u64)| it.0.split('/').next() == Some(name);
+            return Ok(known.files.iter().filter(is_in_it).cloned().collect());
+        }
+        drop(known);
+        Ok(self.relative(
+            self.runtime
+                .block_on(self.destination.files(&self.path(name)))?,
+        ))
+    }
+
+    fn relative(&self, mut files: Vec<(String, u64)>) -> Vec<(String, u64)> {
         for (file, _) in &mut files {
             file.drain(..self.access.name.len() + 1);
         }
         self.step();
+        files
+    }
+
+    /// Lists the whole repository, and answers later lists from that. The folders are listed in no useful order, so this
+    /// shows only that files exist, and not that one is lost.
+    pub(super) fn list_at_once(&self) -> Result<Vec<(String, u64)>> {
+        let files = self.destination.repository_files(&self.access.name);
+        let files = self.relative(self.runtime.block_on(files)?);
+        self.assume(
+            &[
+                "config",
+                "keys",
+                "snapshots",
+                "index",
+                "data",
+                damage::FOLDER,
+            ],
+            files.clone(),
+        );
         Ok(files)
+    }
+
+    /// Answers the lists of `folders` from `files`, until this process writes to one.
+    pub(super) fn assume(&self, folders: &[&'static str], files: Vec<(String, u64)>) {
+        let folders = folders.to_vec();
+        *isolation::lock(&self.known) = KnownFiles { folders, files };
     }
 
     /// The files in a folder that are named by their hash.
@@ -275,6 +320,7 @@ impl Session {
 
     /// Writes a file. The caller must hold [`Session::changing`] for reading, unless the change needs no lock on the repository.
     pub(super) fn write(&self, file: &str, bytes: Vec<u8>) -> Result<()> {
+        (isolation::lock(&self.known).folders).retain(|it| !file.starts_with(it));
         let path = self.path(file);
         self.runtime
             .block_on(self.destination.write(&path, bytes))?;

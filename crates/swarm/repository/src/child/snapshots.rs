@@ -13,6 +13,10 @@ use std::collections::BTreeMap;
 const LINEAGE: &str = "lineage=";
 /// The start of the tag with the run.
 const RUN: &str = "run=";
+/// The start of the tag for each other volume of the run.
+const WITH: &str = "with=";
+/// The start of the tag with [`Description::idle`], as `ID.NANOSECONDS`.
+const IDLE: &str = "idle=";
 /// The start of the tag with the swarm.
 const SWARM: &str = "swarm=";
 /// The start of the tag for each earlier lineage.
@@ -20,8 +24,6 @@ const FOLLOWS: &str = "follows=";
 /// The start of the tag with the snapshot's position in the order of backups, in nanoseconds. A snapshot has it only if its
 /// own time would not sort it after all earlier ones, as when a clock was set back.
 const ORDER: &str = "order=";
-/// The number of snapshot files that are requested at once.
-const PARALLEL_READS: usize = 16;
 
 /// Snapshot files by their IDs.
 pub(super) type SnapshotFiles = BTreeMap<String, SnapshotFile>;
@@ -61,6 +63,12 @@ pub(super) fn describe(description: &Description, last: Timestamp) -> Result<Sna
     for lineage in &description.follows {
         snapshot.tags.add(format!("{FOLLOWS}{lineage}"));
     }
+    for volume in &description.taken_with {
+        snapshot.tags.add(format!("{WITH}{volume}"));
+    }
+    if let Some((id, until)) = &description.idle {
+        snapshot.tags.add(format!("{IDLE}{id}.{until}"));
+    }
     if description.at <= last {
         let order = last.0.saturating_add(1);
         snapshot.tags.add(format!("{ORDER}{order}"));
@@ -69,11 +77,11 @@ pub(super) fn describe(description: &Description, last: Timestamp) -> Result<Sna
 }
 
 /// Writes the snapshot file, and so completes a backup.
-pub(super) fn commit(session: &Session, mut snapshot: SnapshotFile) -> Result<Backup> {
+pub(super) fn commit(session: &Session, snapshot: &mut SnapshotFile) -> Result<Backup> {
     snapshot.id = SnapshotId::default();
-    let bytes = session.encrypt(&serde_json::to_vec(&snapshot).map_err(Error::other)?)?;
+    let bytes = session.encrypt(&serde_json::to_vec(snapshot).map_err(Error::other)?)?;
     let id = backup::file_id(&bytes);
-    let backup = backup_of(&id, &snapshot);
+    let backup = backup_of(&id, snapshot);
     let backup = backup.ok_or_else(|| Error::other("the snapshot lacks its description"))?;
     lock::confirm(session)?;
     lock::change(session, || session.write(&format!("snapshots/{id}"), bytes))?;
@@ -99,6 +107,9 @@ pub(super) fn backup_of(id: &str, snapshot: &SnapshotFile) -> Option<Backup> {
             follows: tags(snapshot, FOLLOWS).map(Into::into).collect(),
             swarm: tag(SWARM).unwrap_or_default().into(),
             run: tag(RUN).unwrap_or_default().into(),
+            taken_with: tags(snapshot, WITH).map(Into::into).collect(),
+            idle: (tag(IDLE).and_then(|it| it.split_once('.')))
+                .and_then(|(id, at)| Some((id.into(), at.parse().ok()?))),
             labels: labels.unwrap_or_default(),
         },
         bytes: summary.map_or(0, |it| it.total_bytes_processed),
@@ -142,7 +153,7 @@ pub(super) fn all_beside(session: &Session, known: &mut SnapshotFiles) -> Result
             }
         }
     });
-    let mut reads = reads.buffer_unordered(PARALLEL_READS);
+    let mut reads = reads.buffer_unordered(super::PARALLEL_REQUESTS);
     let (mut read, mut orders, mut damaged) = (Vec::new(), BTreeMap::new(), Vec::new());
     while let Some((snapshot, id)) = session.runtime.block_on(reads.next()) {
         match snapshot {
@@ -183,7 +194,7 @@ pub(super) fn all_beside(session: &Session, known: &mut SnapshotFiles) -> Result
         .into_iter()
         .map(|Ordered { backup, .. }| Backup {
             hold: holds.get(&backup.id).copied(),
-            restore: restores.remove(&backup.id),
+            restores: restores.remove(&backup.id).unwrap_or_default(),
             ..backup
         })
         .collect();

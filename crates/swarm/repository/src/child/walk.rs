@@ -153,6 +153,17 @@ impl Walk {
         self.stack.len()
     }
 
+    /// The inode of the innermost open directory.
+    pub(super) fn directory_inode(&self) -> io::Result<u64> {
+        Ok(self
+            .stack
+            .last()
+            .ok_or(io::ErrorKind::NotFound)?
+            .copy
+            .metadata()?
+            .ino())
+    }
+
     /// Opens the entry that was returned last, which must be a regular file.
     pub(super) fn open_file(&self, node: &Node) -> io::Result<File> {
         let parent = self.stack.last().ok_or(io::ErrorKind::NotFound)?;

@@ -79,7 +79,7 @@ async fn what_a_restore_passes_over_stays_until_its_hold_is_lifted_and_displaces
     pass_over(it.access.clone(), ids[1..].to_vec())
         .await
         .unwrap();
-    // The second record replaces the first, although its host's clock is behind.
+    // The second record follows the first, although its host's clock is behind.
     for (at, from) in [(9, None), (5, Some(ids[0].clone()))] {
         let restore = Restore {
             at: Timestamp(at),
@@ -90,12 +90,12 @@ async fn what_a_restore_passes_over_stays_until_its_hold_is_lifted_and_displaces
             .await
             .unwrap();
     }
-    let restore = it.list().await.unwrap()[2].restore.clone().unwrap();
+    let restore = it.list().await.unwrap()[2].restores[1].clone();
     assert_eq!(
         (restore.from.as_ref(), restore.is_of_swarm),
         (Some(&ids[0]), true)
     );
-    assert_eq!(it.stored("restores").len(), 1);
+    assert_eq!(it.stored("restores").len(), 2);
     let knows_0_5 = |id: &str| it.stored("held").iter().any(|file| file.ends_with(id));
     assert!(knows_0_5(&ids[2]));
 
@@ -123,22 +123,21 @@ async fn what_a_restore_passes_over_stays_until_its_hold_is_lifted_and_displaces
     assert_eq!(holds, [None, Some(Hold::Manual), None, None]);
     assert_eq!(expired().await, ids[..1]);
 
-    record_restore(
-        it.access.clone(),
-        new.id.clone(),
-        restore,
-        ids[2..].to_vec(),
-    )
-    .await
-    .unwrap();
-    let recorded = Vec::from_iter(
-        it.list()
-            .await
-            .unwrap()
-            .iter()
-            .map(|backup| backup.restore.is_some()),
+    pass_over(it.access.clone(), ids.clone()).await.unwrap();
+    let resumed = ids[1..].to_vec();
+    record_restore(it.access.clone(), new.id.clone(), restore, resumed)
+        .await
+        .unwrap();
+    let listed = it.list().await.unwrap();
+    assert_eq!(
+        Vec::from_iter(listed.iter().map(|it| (it.hold, it.restores.len()))),
+        [
+            (Some(Hold::PassedOver), 0),
+            (Some(Hold::Manual), 0),
+            (None, 2),
+            (None, 1)
+        ]
     );
-    assert_eq!(recorded, [false, false, false, true]);
     assert!(
         pass_over(it.access.clone(), vec!["../config".into()])
             .await

@@ -459,6 +459,12 @@ impl<'a> Placer<'a> {
             );
             return Err(waits(&why));
         }
+        if claims
+            .iter()
+            .any(|it| self.view.is_being_restored(&it.volume))
+        {
+            return Err(waits("the volume is being restored"));
+        }
         match claims.iter().find_map(|claim| claim.paused_for()) {
             Some(Operation::Move(moving)) => {
                 return Err(waits(&format!(

@@ -20,7 +20,7 @@ impl Run<'_> {
             None => Stack {
                 name: name.clone(),
                 meta: self.new_meta(),
-                revisions: Vec::new(),
+                ..Stack::default()
             },
         };
         version(stack.number(), change.after)?;
@@ -68,6 +68,14 @@ impl Run<'_> {
                 Arc::make_mut(last).source.record.clone_from(record);
                 self.put(stack);
             }
+            StackStep::Restore(restore) => {
+                version(
+                    stack.restore.as_ref().map_or(0, |it| it.step) + 1,
+                    restore.step,
+                )?;
+                stack.restore = Some(restore.clone());
+                self.put(stack);
+            }
             StackStep::SkipRun(id) => {
                 let mut service = Service::clone(&*self.tables.known_service(id)?);
                 let run = service.job.as_mut();
@@ -82,13 +90,23 @@ impl Run<'_> {
                     self.tables.services_in(name).next().is_none(),
                     "the stack still has services: remove them first",
                 )?;
-                if change.after > 0 {
-                    self.remove::<Stack>(name);
-                }
+                self.forget_stack(name);
                 self.dispose_of(name);
             }
         }
         Ok(())
+    }
+
+    /// An open restore stays, or its volumes could remain half switched.
+    fn forget_stack(&mut self, name: &String) {
+        match self.tables.stacks.get(name).map(|it| Stack::clone(it)) {
+            Some(stack) if stack.open_restore().is_some() => self.put(Stack {
+                revisions: Vec::new(),
+                ..stack
+            }),
+            Some(_) => self.remove::<Stack>(name),
+            None => {}
+        }
     }
 
     fn revision_of_stack(&self, name: &str, cause: StackCause) -> StackRevision {
@@ -196,10 +214,8 @@ impl Run<'_> {
             }
         }
         for name in names {
-            if self.tables.stacks.contains_key(&name)
-                && self.tables.services_in(&name).next().is_none()
-            {
-                self.remove::<Stack>(&name);
+            if self.tables.services_in(&name).next().is_none() {
+                self.forget_stack(&name);
             }
         }
         Ok(())

@@ -57,8 +57,14 @@ enumerations! {
     "the phase of a backup": model::volume::backup::Phase, pb::BackupPhase {
         Preparing = Preparing, Stopping = Stopping, Snapshot = Snapshot, Saving = Saving, Pruning = Pruning, Checking = Checking,
     }
+    "what stretches the interval of backups": model::volume::backup::StretchedBy, pb::StretchedBy {
+        Cpu = Cpu, Pause = Pause, Uploads = Uploads, Untracked = Untracked,
+    }
     "the cause of a stack's revision": model::stack::StackCause, pb::StackCause {
         Deploy = Deploy, Found = Found, Rollback = Rollback, Return = Return,
+    }
+    "the phase of a stack's restore": model::stack::RestorePhase, pb::RestorePhase {
+        Copying = Copying, Stopping = Stopping, Switching = Switching, Succeeded = Succeeded, Failed = Failed,
     }
     "the outcome of a stack's revision": model::stack::StackOutcome, pb::StackOutcome {
         Running = Running, AwaitingPromotion = AwaitingPromotion, Succeeded = Succeeded, Failed = Failed,

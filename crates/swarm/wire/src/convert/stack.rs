@@ -4,14 +4,16 @@ use super::rules::{OmitDefault, Required};
 use crate::pb::{control, objects as pb};
 use model::handover::{Handover, LentRoute};
 use model::stack::{
-    DeployedService, Stack, StackAction, StackChange, StackDeploy, StackFailure, StackMember,
-    StackRevision, StackSource, StackStep, StackWrite,
+    DeployedService, RestoredVolume, Stack, StackAction, StackChange, StackDeploy, StackFailure,
+    StackMember, StackRestore, StackRevision, StackSource, StackStep, StackWrite,
 };
 
 const SPEC: Required = Required("the spec of a service");
 
 messages! {
-    Stack = pb::Stack { name, meta: Required("the metadata of a stack"), revisions }
+    Stack = pb::Stack { name, meta: Required("the metadata of a stack"), revisions, restore }
+    StackRestore = pb::StackRestore { number, step, at, phase, since, obstacle, is_cancelled, volumes, stopped, began_mixed, warnings }
+    RestoredVolume = pb::RestoredVolume { name, source, from, to, copy, bytes, total, is_copied, replaces, is_switched, source_until, replaced_at }
     StackRevision = pb::StackRevision {
         number, index, created_at, user, cause, restores, timeout, outcome, since, failure, services, source: OmitDefault,
     }
@@ -33,12 +35,12 @@ oneof! {
         Judge = Judge(pb::JudgeStack) { outcome, failure }
         Hand = Hand(pb::HandOver) { service, from: OmitDefault, to: OmitDefault }
     }
-    values { SkipRun.0 = SkipRun, Amend.0 = Amend }
+    values { SkipRun.0 = SkipRun, Amend.0 = Amend, Restore.0 = Restore }
     units { Forget = Forget(true) }
 }
 
 oneof! {
     StackAction = control::stack_write::Action;
-    values { Deploy.0 = Deploy, Rollback.0 = Rollback, RollbackCode.0 = RollbackCode }
+    values { Deploy.0 = Deploy, Rollback.0 = Rollback, RollbackCode.0 = RollbackCode, Restore.0 = Restore }
     units { Promote = Promote(true), Forget = Forget(true) }
 }

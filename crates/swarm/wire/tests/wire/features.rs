@@ -80,6 +80,8 @@ fn evidence(feature: Feature) -> &'static str {
         NewPassphrase => "BackupTarget.wrapping_key ",
         StackRecords => "StackSource.record ",
         OneHost | AsUnderCompose => "StackSource.record ",
+        StackRestores => "Stack.restore ",
+        AutoBackups => "VolumeBackupPolicy.is_auto ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
 }

@@ -7,6 +7,7 @@ use api_types::backup::{RestoreStatus, Restored, SavedVolume};
 use api_types::volume_backup::Target;
 use clap::Args;
 use client::{Error, Result};
+use console::past::Past;
 use console::session::Session;
 use notation::units::parse_positive_duration;
 use std::time::Duration;
@@ -53,8 +54,8 @@ pub struct RestoreArgs {
     #[arg(long, requires = "clone", conflicts_with_all = ["hosts_lost", "node_wait", "detach"])]
     volumes: bool,
     /// Take the newest state and volumes at or before this time (2026-01-02T15:04:05Z) or this long ago (2h)
-    #[arg(long, value_name = "TIME", value_parser = unix_seconds)]
-    at: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = Past::parse)]
+    at: Option<Past>,
     /// Check the backup and the addresses, and display what would happen
     #[arg(long)]
     dry_run: bool,
@@ -78,19 +79,20 @@ pub struct RestoreArgs {
     detach: bool,
 }
 
-/// Parses `--at` as a Unix time. The names of states have whole seconds, so the backups of volumes are chosen by whole
-/// seconds too.
-fn unix_seconds(text: &str) -> std::result::Result<i64, String> {
-    let now = api_types::Timestamp::now().unix_nanos();
-    notation::time::point(text, now).map(|(seconds, _)| seconds)
+impl RestoreArgs {
+    /// `--at` as a Unix time. The names of states have whole seconds, so the backups of volumes are chosen by whole seconds too.
+    fn until(&self) -> Option<i64> {
+        self.at.as_ref().map(|it| it.time.unix_seconds())
+    }
 }
 
 pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()> {
+    (args.at.iter().flat_map(Past::lines)).for_each(|it| session.console.line_err(it));
     let Opened {
         header,
         archive,
         target,
-    } = super::interruptible(args.open.open(session, args.at)).await?;
+    } = super::interruptible(args.open.open(session, args.until())).await?;
     let with_data = args.hosts_lost || args.volumes;
     let mut doing = "restoring";
     if with_data && !args.dry_run {
@@ -124,7 +126,7 @@ pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> 
         session.console.line(line)?;
     }
     let is_too_new = |volume: &SavedVolume| {
-        let times = volume.backed_up_at.zip(args.at);
+        let times = volume.backed_up_at.zip(args.until());
         volume.doubt.is_empty() && times.is_some_and(|(made, until)| made.unix_seconds() > until)
     };
     if with_data && restored.volumes.iter().any(is_too_new) {
@@ -186,7 +188,7 @@ async fn send(
             "hostsLost",
             Some((args.hosts_lost || args.volumes).to_string()),
         ),
-        ("at", args.at.map(|seconds| seconds.to_string())),
+        ("at", args.until().map(|seconds| seconds.to_string())),
         ("withTarget", target.map(|_| "true".into())),
         ("listenAddr", Some(args.listen_addr.clone())),
         ("advertiseAddr", args.advertise_addr.clone()),

@@ -6,6 +6,7 @@ use api_types::volume_backup::{File, Files, RestoredPath};
 use clap::Args;
 use client::{Error, Result};
 use console::listing::{Format, Layout, row};
+use console::past::Past;
 use console::session::Session;
 use std::path::PathBuf;
 
@@ -25,9 +26,9 @@ struct Source {
     /// Name of the volume that was backed up
     #[arg(value_name = "VOLUME")]
     volume: String,
-    /// Take the newest backup at or before this time (2026-01-02T15:04:05Z) or this long ago (2h)
-    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
-    at: Option<String>,
+    /// Take the newest backup at or before this time: 2h or 1d ago, 06:08 local time, or '2026-01-02 15:04:05+01' (UTC without a zone)
+    #[arg(long, value_name = "TIME", value_parser = Past::parse)]
+    at: Option<Past>,
     /// Take the backup whose ID begins with this
     #[arg(long, value_name = "ID", conflicts_with = "at", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     id: Option<String>,
@@ -64,9 +65,13 @@ pub struct CatArgs {
 
 impl Source {
     /// Lists the path `below` in the backup, and prints to stderr which backup was chosen.
-    async fn files(&self, session: &Session, below: &str) -> Result<Files> {
+    /// With `searches`, that is the last one that has the path.
+    async fn files(&self, session: &Session, below: &str, searches: bool) -> Result<Files> {
+        let at = self.at.as_ref().map(Past::query);
+        (self.at.iter().flat_map(Past::lines)).for_each(|it| session.console.line_err(it));
         let query = [
-            ("at", self.at.as_deref()),
+            ("at", at.as_deref()),
+            ("search", searches.then_some("1")),
             ("id", self.id.as_deref()),
             ("path", Some(below)),
         ];
@@ -103,7 +108,7 @@ pub(in crate::volume) async fn backup_at(
 }
 
 pub(super) async fn list(session: &mut Session, args: &FilesArgs) -> Result<()> {
-    let found = args.source.files(session, &args.path).await?;
+    let found = args.source.files(session, &args.path, false).await?;
     let describe = |file: File| {
         row([
             ("Name", file.name.into()),
@@ -130,7 +135,12 @@ pub(super) async fn list(session: &mut Session, args: &FilesArgs) -> Result<()> 
 }
 
 pub(super) async fn cat(session: &mut Session, args: &CatArgs) -> Result<()> {
-    let id = args.source.files(session, &args.path).await?.backup.id;
+    let id = args
+        .source
+        .files(session, &args.path, false)
+        .await?
+        .backup
+        .id;
     let (volume, mut query) = (
         &args.source.volume,
         vec![("id", id.as_str()), ("path", &args.path)],
@@ -152,7 +162,7 @@ pub(super) async fn cat(session: &mut Session, args: &CatArgs) -> Result<()> {
 pub(super) async fn restore(session: &mut Session, args: &RestoreArgs, below: &str) -> Result<()> {
     let (volume, at, id) = (args.volume.clone(), args.at.clone(), args.id.clone());
     let id = Source { volume, at, id }
-        .files(session, below)
+        .files(session, below, true)
         .await?
         .backup
         .id;

@@ -4,7 +4,7 @@ use super::create::activity;
 use super::target::{NO_DESTINATION, PAUSED};
 use super::{overview, path, short, size, time, unless_older};
 use api_types::Timestamp;
-use api_types::volume_backup::{Backup, Overview, State};
+use api_types::volume_backup::{Backup, Overview, State, stretch_reason};
 use clap::Args;
 use client::{Error, Result};
 use console::listing::{Format, Layout, Row, natural_order, row};
@@ -134,6 +134,26 @@ pub(in crate::volume) async fn stored(
     session.client.get(&path(volume, "list")?, &query).await
 }
 
+/// Whether the volume has a backup at or before a time, and the last of those has this label.
+///
+/// # Errors
+/// If its repository cannot be read.
+pub async fn had_label(
+    session: &Session,
+    volume: &str,
+    (key, value): (&str, &str),
+    at: api_types::Timestamp,
+) -> Result<bool> {
+    let all = match stored(session, volume, None).await {
+        Err(error) if error.is_not_found() => Vec::new(),
+        all => all?,
+    };
+    let last = all
+        .iter()
+        .rfind(|it| !it.damaged && it.time.unix_seconds() <= at.unix_seconds());
+    Ok(last.is_some_and(|it| it.labels.get(key).is_some_and(|it| it == value)))
+}
+
 fn backup_row(backup: &Backup) -> Row {
     row([
         ("Time", time(backup.time).into()),
@@ -174,7 +194,10 @@ fn volume_rows(all: &Overview, now: Timestamp) -> Vec<Row> {
         let (name, state) = (volume.name.as_str(), &volume.backups);
         let why = state.failure.as_ref().map(|it| format!(": {}", it.error));
         let trouble = trouble(state).map(|it| it.to_owned() + &why.unwrap_or_default());
-        let status = Vec::from_iter(activity(state).into_iter().chain(trouble)).join("; ");
+        let stretch = Some(stretch_reason(&state.stretched_by)).filter(|it| !it.is_empty());
+        let stretch = stretch.map(|why| format!("stretched: {why}"));
+        let status =
+            Vec::from_iter([activity(state), trouble, stretch].into_iter().flatten()).join("; ");
         rows.push(line(name, &volume.host, state, stored.remove(name), status));
     }
     for name in stored {

@@ -8,6 +8,8 @@ mod read;
 pub(crate) mod target;
 mod verify;
 
+pub use list::had_label;
+
 pub(super) use files::backup_at;
 pub(super) use list::{stored, summary};
 pub(super) use read::restore_as_retired;

@@ -9,6 +9,7 @@ use api_types::volume_backup::{Backup, Progress};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use client::{Error, Lines, Query, Result};
+use console::past::Past;
 use console::progress_lines::ProgressLines;
 use console::session::Session;
 use http::Method;
@@ -51,9 +52,9 @@ pub struct RestoreArgs {
     /// Name of the volume that was backed up
     #[arg(value_name = "VOLUME")]
     pub volume: String,
-    /// Take the newest backup at or before this time (2026-01-02T15:04:05Z) or this long ago (2h)
-    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
-    pub at: Option<String>,
+    /// Take the newest backup at or before this time: 2h or 1d ago, 06:08 local time, or '2026-01-02 15:04:05+01' (UTC without a zone)
+    #[arg(long, value_name = "TIME", value_parser = Past::parse)]
+    pub at: Option<Past>,
     /// Take the backup whose ID begins with this
     #[arg(long, value_name = "ID", conflicts_with = "at", value_parser = NonEmptyStringValueParser::new())]
     pub id: Option<String>,
@@ -126,8 +127,10 @@ pub(super) fn describe(backup: &Backup, source: &str) -> String {
 pub(crate) async fn restore_volume(session: &mut Session, args: &RestoreArgs) -> Result<()> {
     let name = args.name.as_ref().unwrap_or(&args.volume);
     let from = args.name.as_ref().map(|_| args.volume.clone());
+    let at = args.at.as_ref().map(Past::query);
+    (args.at.iter().flat_map(Past::lines)).for_each(|it| session.console.line_err(it));
     let values = [
-        ("at", &args.at),
+        ("at", &at),
         ("id", &args.id),
         ("from", &from),
         ("node", &args.node),

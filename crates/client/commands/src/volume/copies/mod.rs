@@ -1,5 +1,6 @@
 //! `volume copies`, which lists every copy and backup of a volume, and `volume use`, which makes one of them the volume's data.
 
+mod by_swarm;
 mod inventory;
 mod moment;
 mod plan;
@@ -9,6 +10,7 @@ mod switch;
 mod tests;
 mod together;
 
+pub use by_swarm::{follow_restore, undo_restore};
 pub(super) use switch::{UseArgs, use_copy};
 pub use together::{NewVolumes, TogetherFlags, restore_together};
 

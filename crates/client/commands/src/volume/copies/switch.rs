@@ -204,7 +204,7 @@ async fn place_backup(
     ))
 }
 
-fn is_unknown_route(error: &Error) -> bool {
+pub(super) fn is_unknown_route(error: &Error) -> bool {
     matches!(
         error,
         Error::Api {

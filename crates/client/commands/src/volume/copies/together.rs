@@ -1,32 +1,52 @@
 //! Restores several volumes as they were at one time, in their places or under other names.
 
 use super::inventory::{Inventory, is_up, retired_id};
-use super::moment::common_times;
 use super::plan::VolumeHost;
 use super::switch::{UseArgs, await_tasks, reinstate, restored_name};
-use super::{read_copies, services};
+use super::{by_swarm, moment, read_copies, services};
 use crate::volume::backup::{self, RestoreArgs};
+use api_types::service::Service;
+use api_types::stack_restore::StackRestoreRequest;
 use api_types::starling::VolumeClaim;
 use api_types::volume_backup::Backup;
 use clap::Args;
 use client::{Error, Result};
 use console::confirm::confirmed;
+use console::past::Past;
 use console::session::Session;
+use notation::units::human_duration;
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
+use std::time::Duration;
+
+/// The bytes in a second by which the time for a standby's copy is estimated: half of a link of 1 Gbit/s.
+const STANDBY_RATE: u64 = 50_000_000;
+/// What a new standby needs besides its bytes.
+const STANDBY_START: Duration = Duration::from_secs(10);
 
 /// The flags of a restore of several volumes.
 #[derive(Debug, Clone, Args)]
 pub struct TogetherFlags {
-    /// Take the newest backups at or before this time (2026-01-02T15:04:05Z) or this long ago (10m)
-    #[arg(long, value_name = "TIME", value_parser = console::times::since)]
-    at: String,
-    /// Only show which backups would be taken
+    /// Only show the plan
     #[arg(long)]
-    dry_run: bool,
+    pub dry_run: bool,
     /// Do not prompt for confirmation on a terminal
     #[arg(short, long)]
     yes: bool,
+}
+
+impl TogetherFlags {
+    /// Follows a plan. Returns false after a dry run.
+    pub(super) fn is_confirmed(&self, session: &mut Session) -> Result<bool> {
+        if self.dry_run {
+            return session.console.line("Nothing was changed.").map(|()| false);
+        }
+        let asks = !self.yes && session.console.terminal && std::io::stdin().is_terminal();
+        match asks && !confirmed(session, "")? {
+            true => Err(Error::Failed("nothing was changed".into())),
+            false => Ok(true),
+        }
+    }
 }
 
 /// The volumes that a restore creates.
@@ -77,7 +97,7 @@ impl Part {
     }
 }
 
-fn about(volume: &str) -> impl FnOnce(Error) -> Error {
+pub(super) fn about(volume: &str) -> impl FnOnce(Error) -> Error {
     move |error| match error {
         Error::Api { message, .. } => Error::Failed(format!("volume {volume}: {message}")),
         other => other,
@@ -90,12 +110,14 @@ fn about(volume: &str) -> impl FnOnce(Error) -> Error {
 /// If one of the volumes cannot be restored.
 pub async fn restore_together(
     session: &mut Session,
-    claims: &[&VolumeClaim],
-    flags: &TogetherFlags,
+    (stack, claims): (&str, &[&VolumeClaim]),
+    (at, flags): (&Past, &TogetherFlags),
     new: Option<NewVolumes>,
 ) -> Result<()> {
-    let mut parts = Vec::new();
-    for (claim, backup) in claims.iter().zip(choose(session, claims, &flags.at).await?) {
+    let (mut parts, chosen) = (Vec::new(), moment::choose(session, claims, at).await?);
+    let volumes = Vec::from_iter(claims.iter().copied().zip(&chosen));
+    (moment::remarks(&volumes, at.time).iter()).for_each(|it| session.console.line_err(it));
+    for (claim, backup) in claims.iter().zip(chosen.into_iter().map(|it| it.backup)) {
         let (inventory, gap) = read_copies(session, &claim.volume).await?;
         if let Some(gap) = gap {
             return Err(Error::Failed(gap.text));
@@ -114,55 +136,10 @@ pub async fn restore_together(
             backup,
         });
     }
-    for part in &parts {
-        let is_apart = |other: &&Part| {
-            other.backup.host == part.backup.host && other.backup.time < part.backup.time
-        };
-        if let Some(other) = parts.iter().find(is_apart) {
-            session.console.line_err(format!(
-                "WARNING: the backup of {} is older than that of {}: they were not taken together",
-                other.volume(),
-                part.volume()
-            ));
-        }
-    }
     match new {
         Some(new) => beside(session, &parts, flags, &new.label).await,
-        None => in_place(session, &parts, flags).await,
+        None => in_place(session, (stack, at), &parts, flags).await,
     }
-}
-
-/// Finds a backup of each volume for the time `at`, from the same moment if possible. The daemon chooses each one, because
-/// it knows which history the volume had at that time.
-async fn choose(session: &mut Session, claims: &[&VolumeClaim], at: &str) -> Result<Vec<Backup>> {
-    let (mut chosen, mut times) = (Vec::new(), Vec::new());
-    for VolumeClaim { volume, .. } in claims {
-        let found = backup::backup_at(session, volume, at)
-            .await
-            .map_err(about(volume))?;
-        for warning in found.warnings {
-            session.console.line_err(format!("WARNING: {warning}"));
-        }
-        chosen.push(found.backup);
-    }
-    if chosen.iter().all(|it| it.time == chosen[0].time) {
-        return Ok(chosen);
-    }
-    for (VolumeClaim { volume, .. }, newest) in claims.iter().zip(&chosen) {
-        let all = backup::stored(session, volume, None)
-            .await
-            .map_err(about(volume))?;
-        let all = all.into_iter().filter(|it| !it.damaged).map(|it| it.time);
-        times.push(BTreeSet::from_iter(all.filter(|time| *time <= newest.time)));
-    }
-    for ((claim, chosen), common) in claims.iter().zip(&mut chosen).zip(common_times(&times)) {
-        if let Some(time) = common.filter(|time| *time != chosen.time) {
-            let at = format!("{}.{:09}", time.unix_seconds(), time.subsec_nanos());
-            let found = backup::backup_at(session, &claim.volume, &at).await;
-            *chosen = found.map_err(about(&claim.volume))?.backup;
-        }
-    }
-    Ok(chosen)
 }
 
 fn show(session: &mut Session, volume: &str, backup: &Backup) -> Result<()> {
@@ -209,8 +186,23 @@ async fn beside(
     Ok(())
 }
 
-async fn in_place(session: &mut Session, parts: &[Part], flags: &TogetherFlags) -> Result<()> {
-    let mut active = BTreeSet::new();
+async fn in_place(
+    session: &mut Session,
+    (stack, at): (&str, &Past),
+    parts: &[Part],
+    flags: &TogetherFlags,
+) -> Result<()> {
+    let request = StackRestoreRequest {
+        at: at.time,
+        backups: parts
+            .iter()
+            .map(|it| (it.volume().into(), it.backup.id.clone()))
+            .collect(),
+    };
+    let (is_by_swarm, mut active) = (
+        by_swarm::is_possible(session, stack, &request).await?,
+        BTreeSet::new(),
+    );
     for part in parts {
         let (volume, host) = (part.volume(), &part.place.host);
         if !part.is_reachable {
@@ -220,6 +212,13 @@ async fn in_place(session: &mut Session, parts: &[Part], flags: &TogetherFlags) 
         }
         part.switch(session, &part.name, true).await?;
         let mounting = services::mounting(session, &part.inventory).await?;
+        let is_global = |it: &&Service| it.spec.mode.global.is_some();
+        if let Some(service) = mounting.iter().find(is_global) {
+            return Err(Error::Failed(format!(
+                "the global service {} mounts volume {volume}, and cannot be stopped: remove it or its mount first",
+                service.spec.name
+            )));
+        }
         active.extend(
             mounting
                 .into_iter()
@@ -237,13 +236,29 @@ async fn in_place(session: &mut Session, parts: &[Part], flags: &TogetherFlags) 
     if !active.is_empty() {
         (session.console).line(format!("Stopped for the switch: {}.", active.join(", ")))?;
     }
-    if flags.dry_run {
-        return session.console.line("Nothing was changed.");
+    let has_standby = |it: &&Part| it.inventory.claim().is_some_and(|it| it.standbys.is_some());
+    if let Some(bytes) = parts
+        .iter()
+        .filter(has_standby)
+        .map(|it| it.backup.size)
+        .reduce(u64::saturating_add)
+    {
+        let time = human_duration(STANDBY_START + Duration::from_secs(bytes / STANDBY_RATE))
+            .to_lowercase();
+        session.console.line(format!("Without a standby after the switch: until it has a new copy, which takes {time} at 50 MB/s."))?;
     }
-    let asks = !flags.yes && session.console.terminal && std::io::stdin().is_terminal();
-    if asks && !confirmed(session, "")? {
-        return Err(Error::Failed("nothing was changed".into()));
+    if !flags.is_confirmed(session)? {
+        return Ok(());
     }
+    match is_by_swarm {
+        true => by_swarm::restore(session, stack, &request).await,
+        false => by_client(session, parts, &active).await,
+    }
+}
+
+/// For a swarm that has a node before 0.7.0.
+async fn by_client(session: &mut Session, parts: &[Part], active: &[String]) -> Result<()> {
+    (session.console).line_err("WARNING: until all nodes run 0.7.0, this client carries out the restore: keep it connected");
     // The backups are restored as retired copies first, so the services keep running until the switch.
     for (done, part) in parts.iter().enumerate() {
         let (id, node) = (&part.backup.id, Some(part.place.node.as_str()));
@@ -258,10 +273,10 @@ async fn in_place(session: &mut Session, parts: &[Part], flags: &TogetherFlags) 
     }
     let nodes = Vec::from_iter(parts.iter().map(|it| it.place.node.as_str()));
     let switch = async |session: &mut Session| switch_all(session, parts).await;
-    let retired = services::while_stopped(session, &active, &nodes, switch).await?;
+    let retired = services::while_stopped(session, active, &nodes, switch).await?;
     let observed = match active.is_empty() {
         true => session.console.line("the volumes are restored"),
-        false => await_tasks(session, "the volumes are restored", &active).await,
+        false => await_tasks(session, "the volumes are restored", active).await,
     };
     for (part, retired) in parts
         .iter()

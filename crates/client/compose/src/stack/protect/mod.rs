@@ -5,6 +5,7 @@
 //! settings follows from the volumes that exist before it follows from the client's files, which differ between clients.
 
 mod addresses;
+mod backups;
 mod binds;
 mod files;
 mod git;
@@ -22,6 +23,7 @@ mod standbys;
 mod variables;
 mod volumes;
 
+pub use backups::backup_interval;
 pub use files::{Checkout, Entry, FileKind};
 pub use git::Repository;
 pub use https::{Https, route};

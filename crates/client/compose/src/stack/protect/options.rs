@@ -15,6 +15,8 @@ use crate::{Error, Project};
 const UPLOAD: &str = "starling.stack.upload";
 /// The same for `--omit`.
 const OMIT: &str = "starling.stack.omit";
+/// The label with the value of `--backup-every`.
+const BACKUP_EVERY: &str = "starling.stack.backup-every";
 
 /// Which standbys a protected stack gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +62,8 @@ pub struct Options {
     pub mode: Option<Mode>,
     /// `--spread`.
     pub spread: Option<bool>,
+    /// `--backup-every`. In complete options, it is absent for `auto`.
+    pub backup_every: Option<String>,
     /// `--https`.
     pub https: Vec<Https>,
     /// `--upload`: the directories that are settings although they are mounted writable.
@@ -118,6 +122,13 @@ impl Options {
         if self.mode.is_none() && self.spread.is_some() {
             return invalid("--spread needs --protect".into());
         }
+        if self.mode.is_none() && self.backup_every.is_some() {
+            return invalid("--backup-every needs --protect".into());
+        }
+        let every = self.backup_every.as_ref().or(label(BACKUP_EVERY));
+        self.backup_every = every
+            .and_then(|it| super::backup_interval(it).ok())
+            .filter(|it| it != super::backups::AUTO);
         let places = Places::of(project);
         let spelled = |flag: &str, path: &String| match places.find(path) {
             Some((source, rest)) if rest.is_empty() || flag != "--empty" => {
@@ -164,6 +175,11 @@ impl Options {
         let mode = self.mode.unwrap_or(Mode::Auto).name();
         for spec in &mut stack.services {
             spec.labels.insert(PROTECTED.into(), mode.into());
+            (spec.labels).extend(
+                self.backup_every
+                    .clone()
+                    .map(|it| (BACKUP_EVERY.into(), it)),
+            );
             for (key, paths) in [(UPLOAD, &self.upload), (OMIT, &self.omit)] {
                 if !paths.is_empty() {
                     let paths = serde_json::json!(paths).to_string();

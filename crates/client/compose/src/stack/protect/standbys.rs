@@ -7,20 +7,19 @@ use api_types::service::ServiceSpec;
 use api_types::standby::STANDBY_LABEL;
 use notation::mounts::{DISPOSABLE_MOUNTS_LABEL, NETWORK_FILE_SYSTEMS, SHARED_MOUNTS_LABEL};
 
+use super::backups::{self, BACKUP_LABEL};
 use super::hosts::shares_host;
 use super::{Decision, Mode, PROTECTED, Work, is_listed, mounts};
 use crate::Warning;
 use crate::stack::Stack;
 
-const BACKUP_LABEL: &str = "starling.backup";
 const SNAPSHOT_LABEL: &str = "starling.snapshot";
+const BEFORE_LABEL: &str = "starling.snapshot.before";
 const CLAIM_LABEL: &str = "starling.claim";
 
 /// The database is unknown, and may not sync its commits.
 const SYNC: &str = "sync=write,failover=auto";
 const ROUNDS: &str = "every=1m,failover=auto";
-/// Without `keep-within`, the next backup of the same hour would delete one that a user has just made by hand.
-const BACKUPS: &str = "every=1h,keep-within=24h,keep-hourly=24,keep-daily=14,keep-weekly=8";
 
 /// The round trip from which hosts get rounds, in nanoseconds. With `sync`, a client would get under 100 writes a second.
 const DISTANT: i64 = 10_000_000;
@@ -148,7 +147,11 @@ pub(super) fn label(work: &mut Work<'_>, stack: &mut Stack) {
         let standby = of_group(STANDBY_LABEL)
             .map(String::as_str)
             .or((!stops).then_some(standby));
-        let backup = of_group(BACKUP_LABEL).map_or(BACKUPS, String::as_str);
+        // A command before each snapshot is too much for each minute.
+        let is_tracked =
+            standby.is_some_and(|it| it.contains("sync=")) && of_group(BEFORE_LABEL).is_none();
+        let backup =
+            &*of_group(BACKUP_LABEL).map_or_else(|| backups::label(work, is_tracked), Clone::clone);
         // A reader follows one writer's volumes by itself. Its label would join those of several, which only
         // the stack's one host should do.
         let follows =
@@ -254,10 +257,8 @@ fn summarize(work: &mut Work<'_>, standby: &str) {
             _ => Some(format!("{apart}, so standbys do not get every write: --protect=sync loses none, but each then waits that long")),
         });
     }
-    if rows.iter().any(|it| it.backup == BACKUPS) {
-        let text = "Backups are made each hour, and kept for up to 8 weeks.";
-        work.report.summary.push(text.into());
-    }
+    let lines = backups::summary(work);
+    work.report.summary.extend(lines);
     let lacking = [
         (swarm.hosts < ENOUGH_HOSTS).then_some("failovers need three hosts"),
         (!swarm.has_backups).then_some("backups need `starling backup set`"),

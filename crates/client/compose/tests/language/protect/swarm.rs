@@ -351,6 +351,7 @@ fn options(flags: &str) -> Options {
         match flag.split_once('=').unwrap_or((flag, "true")) {
             ("--protect", mode) => options.mode = Some(Mode::parse(mode).unwrap()),
             ("--spread", value) => options.spread = Some(value == "true"),
+            ("--backup-every", every) => options.backup_every = Some(every.into()),
             ("--https", name) => options.https.push(Https::parse(name).unwrap()),
             ("--upload", path) => drop(options.upload.insert(path.into())),
             ("--empty", path) => drop(options.empty.insert(path.into())),

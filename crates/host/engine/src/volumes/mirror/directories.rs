@@ -5,6 +5,7 @@ use super::Hash;
 use super::send::Found;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
+use volume_fs::changes::CopiedDirectory;
 
 struct Directory {
     inode: u64,
@@ -13,6 +14,8 @@ struct Directory {
     /// file only by a name elsewhere.
     has_links: bool,
     is_entered: bool,
+    /// See [`CopiedDirectory::is_left_out`].
+    is_left_out: bool,
 }
 
 /// The directories of a tree, each identified by the hash of its path.
@@ -40,6 +43,7 @@ impl Directories {
             parent,
             has_links: false,
             is_entered: true,
+            is_left_out: false,
         };
         self.all.insert(found.path, directory);
         self.open.push(found.path);
@@ -53,6 +57,22 @@ impl Directories {
             directory.has_links |= found.stat.nlink() > 1;
         }
         current
+    }
+
+    /// Leaves the directory that was just entered, without its entries.
+    pub(super) fn leave_out(&mut self) {
+        if let Some(directory) = self.open.pop().and_then(|path| self.all.get_mut(&path)) {
+            directory.is_left_out = true;
+        }
+    }
+
+    /// The directory with this path, unless it has links below it.
+    pub(super) fn copied(&self, path: &Hash) -> std::io::Result<Option<CopiedDirectory>> {
+        let it = self.all.get(path).ok_or_else(super::changed)?;
+        Ok((!it.has_links).then_some(CopiedDirectory {
+            inode: it.inode,
+            is_left_out: it.is_left_out,
+        }))
     }
 
     pub(super) fn leave(&mut self) {

@@ -1,5 +1,5 @@
 //! A copy that leaves out the blocks that a backup already has. Its files have their full sizes, with holes in place of those
-//! blocks.
+//! blocks. A directory that the backup has unchanged is left empty.
 
 use super::changed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +14,7 @@ pub(crate) struct Partial {
     /// When the latest pass began.
     mark: Mark,
     since_baseline: BTreeMap<u64, BlockSet>,
+    pub(crate) touched_since_baseline: BTreeSet<u64>,
     since_previous_pass: BTreeMap<u64, BlockSet>,
     /// The inodes that have changed since the previous pass; see [`volume_fs::changes::Changes::touched`].
     pub(super) touched: BTreeSet<u64>,
@@ -26,6 +27,7 @@ impl Partial {
             mark: baseline.mark,
             baseline,
             since_baseline: BTreeMap::new(),
+            touched_since_baseline: BTreeSet::new(),
             since_previous_pass: BTreeMap::new(),
             touched: BTreeSet::new(),
         }
@@ -42,8 +44,14 @@ impl Partial {
         let (changes, files) = self.ask(self.mark)?;
         (self.mark, self.touched, self.since_previous_pass) =
             (changes.mark, changes.touched, files);
-        (_, self.since_baseline) = self.ask(self.baseline.mark)?;
+        let (changes, files) = self.ask(self.baseline.mark)?;
+        (self.touched_since_baseline, self.since_baseline) = (changes.touched, files);
         Ok(())
+    }
+
+    /// Whether the baseline has a directory as it was when this pass began.
+    pub(super) fn has_directory(&self, inode: u64) -> bool {
+        self.baseline.directories.contains(&inode) && !self.touched_since_baseline.contains(&inode)
     }
 
     /// Fails if anything was written since the pass began.

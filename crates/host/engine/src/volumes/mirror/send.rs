@@ -14,7 +14,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use volume_fs::changes::{BlockSet, WHOLE};
+use volume_fs::changes::{BlockSet, CopiedDirectory, WHOLE};
 
 /// From this size in bytes, a renamed file is not sent again. That costs the receiver a hard link, whose removal
 /// prolongs the last pass.
@@ -26,6 +26,8 @@ const GRANULARITY: Duration = Duration::from_secs(2);
 const LONG_AGO: Duration = Duration::from_secs(60);
 /// The blocks between two signs of progress: 16 MiB.
 const BLOCKS_PER_SIGN: usize = 256;
+/// The most directories that later backups may leave out. Their list has to fit into one message.
+const MAX_REUSED_DIRECTORIES: usize = 100_000;
 
 /// What the receiver has of a file.
 #[derive(Default)]
@@ -257,7 +259,28 @@ impl Sender {
             },
             false => Frame::Skip(name),
         };
-        frame.write(out).map(|()| enters)
+        frame.write(out)?;
+        let is_stored = |it: &Partial| it.has_directory(found.stat.ino());
+        if enters && self.partial.as_ref().is_some_and(is_stored) {
+            self.directories.leave_out();
+            return Frame::Leave.write(out).map(|()| false);
+        }
+        Ok(enters)
+    }
+
+    /// For a partial copy: its directories by their inodes in `copy`.
+    pub(crate) fn directories_in(&self, copy: &File) -> io::Result<BTreeMap<u64, CopiedDirectory>> {
+        let mut all = BTreeMap::new();
+        walk(copy, &|| false, |found| {
+            if let Some(Found { path, stat, .. }) = found.filter(|it| it.stat.is_dir()) {
+                let copied = self.directories.copied(&path)?;
+                let copied =
+                    copied.filter(|it| it.is_left_out || all.len() < MAX_REUSED_DIRECTORIES);
+                all.extend(copied.map(|it| (stat.ino(), it)));
+            }
+            Ok(())
+        })?;
+        Ok(all)
     }
 
     /// For a partial copy: the key and the inode of each regular file.

@@ -143,17 +143,26 @@ impl Copier {
         self.has_reflinks() || self.is_tracked()
     }
 
+    fn partial(&self) -> Option<(&Partial, &Sender, &Receiver)> {
+        match &self.method {
+            Method::Blocks(sender, receiver) => Some((sender.partial.as_ref()?, sender, receiver)),
+            Method::Reflinks(_) => None,
+        }
+    }
+
     /// What the copy has after its last pass, if that is not everything.
-    pub(super) fn partial_copy(&self) -> Option<PartialCopy> {
-        let Method::Blocks(sender, receiver) = &self.method else {
-            return None;
+    pub(super) fn partial_copy(&self, area: &Area) -> io::Result<Option<PartialCopy>> {
+        let Some((partial, sender, receiver)) = self.partial() else {
+            return Ok(None);
         };
-        let partial = sender.partial.as_ref()?;
+        let copy = File::open(area.directory.join(&self.name).join(CONTENT))?;
         let file = |(key, inode)| Some((receiver.inode_of(key)?, (inode, partial.copied(inode))));
-        Some(PartialCopy {
+        Ok(Some(PartialCopy {
             mark: partial.baseline.mark,
             files: sender.inodes().filter_map(file).collect(),
-        })
+            directories: sender.directories_in(&copy)?,
+            touched: partial.touched_since_baseline.clone(),
+        }))
     }
 
     pub(super) fn written(&mut self) -> &mut Written {
@@ -252,7 +261,10 @@ fn explain(name: &str, error: io::Error) -> io::Error {
 pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
     let (mut copied, mut shared) = (0, 0);
     for copier in copiers.iter() {
-        let bytes = File::open(&copier.live).and_then(|root| mirror::measure(&root));
+        let bytes = match copier.partial() {
+            Some((partial, ..)) => Ok(partial.baseline.bytes),
+            None => File::open(&copier.live).and_then(|root| mirror::measure(&root)),
+        };
         let bytes = bytes.map_err(|error| explain(&copier.name, error))?;
         *(if copier.is_small() {
             &mut shared
@@ -281,8 +293,8 @@ pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), File
     )))
 }
 
-/// Copies what can be copied while the writers run. The first pass visits every file, so the files' times reveal any write that
-/// has bypassed a server. Later passes may skip directories.
+/// Copies what can be copied while the writers run. The first pass visits every file that no baseline covers, so the files' times
+/// reveal any write that has bypassed a server. Later passes may skip directories.
 pub(super) fn first_passes(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
     for copier in copiers {
         copier.allow_skipping(false);

@@ -12,6 +12,9 @@ use std::time::Duration;
 const DEFAULT_EVERY: Duration = Duration::from_secs(7 * 86_400);
 /// The percentage of the data that a check reads by default. Backups read all of it back in a month anyway.
 const DEFAULT_PERCENT: u32 = 10;
+/// How long a check with that default reads data, if backups are due within [`FREQUENT`]. They wait for the check.
+const SHORT_READING: Duration = Duration::from_secs(45);
+const FREQUENT: Duration = Duration::from_secs(15 * 60);
 /// The delay after the first failed check. It doubles with each failure, up to the interval of checks, because each
 /// attempt may download the whole volume.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(600);
@@ -66,6 +69,8 @@ pub struct Share {
     pub first: u32,
     /// The number of hundredths to read. After 99 they continue with 0.
     pub percent: u32,
+    /// No further pack is read after this time; zero for no limit.
+    pub limit: Duration,
 }
 
 /// A volume in the order for a check.
@@ -211,6 +216,8 @@ impl ClaimBackups {
     /// The entry of the volume `name` in the order for a check.
     pub fn to_check(&self, name: &str) -> CheckedVolume {
         let percent = self.policy.check_percent().min(100);
+        let is_short =
+            self.policy.check.percent == 0 && self.every().is_some_and(|it| it <= FREQUENT);
         CheckedVolume {
             name: name.into(),
             backup: self
@@ -221,6 +228,11 @@ impl ClaimBackups {
             share: Share {
                 first: self.checks.passes % 100 * percent % 100,
                 percent,
+                limit: if is_short {
+                    SHORT_READING
+                } else {
+                    Duration::ZERO
+                },
             },
         }
     }
@@ -348,7 +360,8 @@ mod tests {
             "the check of the backups of volume data is overdue"
         );
         for first in (0..100).step_by(10).chain([0]) {
-            assert_eq!(backups.to_check("data").share, Share { first, percent: 10 });
+            let share = backups.to_check("data").share;
+            assert_eq!((share.first, share.percent), (first, 10));
             pass(&mut backups, late, false);
         }
         assert_eq!(

@@ -35,10 +35,16 @@ pub struct StoredBackup {
     pub follows: Vec<String>,
     /// The ID of the swarm that made it. Empty for a host without one, and in the backups of 0.4.0.
     pub swarm: String,
+    /// The run that made it.
+    pub run: String,
+    /// The other volumes of that run's snapshot. Backups before 0.7.0 name none.
+    pub taken_with: Vec<String>,
+    /// The ID of the backup before it, and the last time at which the volume was found unchanged since that one.
+    pub idle: Option<(String, Timestamp)>,
     /// Why nothing may delete it, if so.
     pub hold: Option<Hold>,
-    /// The record of the volume's last restore. Only the backup that was the newest at the time of that restore has it.
-    pub restore: Option<Restore>,
+    /// The restores and failovers that replaced the volume's files while this was its newest backup, oldest first.
+    pub restores: Vec<Restore>,
 }
 
 /// Why a backup is held.
@@ -147,6 +153,11 @@ impl Owner {
             true => 1,
             false => 0,
         }
+    }
+
+    /// Whether the backup is one of this volume's.
+    pub fn is_own(&self, backup: &StoredBackup) -> bool {
+        self.rank(backup) >= 2
     }
 
     /// The backup with the data that the volume last had, or had at a time. `all` is in the order in which they were made.

@@ -2,11 +2,13 @@
 //!
 //! A volume that goes back to older data has two histories: the one that it continues, and the backups that the restore has
 //! passed over. Those are held until someone decides. The repository records the restore too, because the swarm may be lost
-//! before the next backup. A later restore then takes the data that the volume last had, and names the other history.
+//! before the next backup. A later restore then takes the data that the volume last had, and names the other history. A
+//! failover to a copy that lacks some writes counts as a restore too.
 
 use super::choice::{Chosen, RECENT, show_time};
 use super::{Hold, Owner, StoredBackup};
 use crate::Timestamp;
+use std::collections::BTreeSet;
 
 /// The record that a volume's files were replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,8 +29,8 @@ pub struct Departure {
     pub passed: Vec<String>,
     /// The ID of the volume's newest backup, on which `restore` is recorded after the files are replaced.
     pub newest: String,
-    /// The IDs of the backups that have the record of an earlier restore, which the new record replaces.
-    pub outdated: Vec<String>,
+    /// The IDs of the backups that an earlier restore has passed over, and from which the new files descend.
+    pub resumed: Vec<String>,
     /// The record.
     pub restore: Restore,
 }
@@ -48,7 +50,63 @@ impl Departure {
     }
 }
 
+/// The IDs of a backup among `own`, and of those whose data it continues.
+fn ancestry<'a>(own: &[(usize, &'a StoredBackup)], id: Option<&String>) -> BTreeSet<&'a String> {
+    let (mut found, mut wanted) = (BTreeSet::new(), id);
+    for (position, (_, backup)) in own.iter().enumerate().rev() {
+        if wanted == Some(&backup.id) {
+            found.insert(&backup.id);
+            wanted = own[..position].last().and_then(|(_, it)| it.continued());
+        }
+    }
+    found
+}
+
+impl StoredBackup {
+    /// The last restore up to a time, if one has followed this backup, which is the volume's newest. A later restore may be
+    /// recorded with a backup that has ceased to be the volume's by it.
+    fn last_restore<'a>(
+        &'a self,
+        all: &'a [StoredBackup],
+        until: Option<Timestamp>,
+    ) -> Option<&'a Restore> {
+        let last = |it: &'a StoredBackup| {
+            it.restores
+                .iter()
+                .rfind(|it| until.is_none_or(|until| it.at <= until))
+        };
+        let (own, later) = (last(self)?, all.iter().skip_while(|it| it.id != self.id));
+        let others = later.filter(|it| it.is_related(self)).filter_map(last);
+        others.chain([own]).max_by_key(|it| it.at)
+    }
+
+    /// The ID of the backup whose data the volume had just before the next one was made.
+    fn continued(&self) -> Option<&String> {
+        (self.restores.last()).map_or(Some(&self.id), |it| it.from.as_ref())
+    }
+}
+
 impl Owner {
+    /// As [`Owner::depart`], for a failover `at` a time to a copy that had the writes up to `copied`.
+    pub fn fail_over(
+        &self,
+        all: &[StoredBackup],
+        at: Timestamp,
+        copied: Timestamp,
+    ) -> Option<Departure> {
+        // An earlier attempt may have got further, and a restore may have followed.
+        let all = &all[..all.iter().rposition(|it| it.at < at)? + 1];
+        let taken = |time| self.choose(all, Some(time)).map(|it| it.backup.id.clone());
+        let from = taken(copied);
+        let is_recorded = all.iter().flat_map(|it| &it.restores).any(|it| it.at >= at);
+        let restore = (!is_recorded && from != taken(at)).then_some(Restore {
+            at,
+            from,
+            is_of_swarm: false,
+        });
+        self.depart(all, restore?)
+    }
+
     /// What to write to the repository if the volume gets the files that `restore` describes. Returns `None` if the
     /// volume has no backups, or if the restore leaves its history as it is.
     pub fn depart(&self, all: &[StoredBackup], restore: Restore) -> Option<Departure> {
@@ -62,16 +120,16 @@ impl Owner {
         };
         let own = Vec::from_iter(all.iter().enumerate().filter(|(_, backup)| is_own(backup)));
         let (last, newest) = *own.last()?;
-        let recorded = own.iter().filter(|(_, backup)| backup.restore.is_some());
-        let outdated = Vec::from_iter(recorded.map(|(_, backup)| backup.id.clone()));
-        let continued = newest
-            .restore
-            .as_ref()
-            .map_or(Some(&newest.id), |it| it.from.as_ref());
+        let (continued, has_record) = (
+            newest
+                .last_restore(all, None)
+                .map_or(Some(&newest.id), |it| it.from.as_ref()),
+            own.iter().any(|it| !it.1.restores.is_empty()),
+        );
         let stays = taken.is_some() && continued == restore.from.as_ref();
         // If an earlier restore is recorded, an operator who names the backup has chosen a history, which must be
         // recorded too.
-        if stays && (restore.is_of_swarm || outdated.is_empty()) {
+        if stays && (restore.is_of_swarm || !has_record) {
             return None;
         }
         let first = taken.map_or(last, |at| {
@@ -81,14 +139,25 @@ impl Owner {
                 at.min(last)
             }
         });
-        let passed = own
-            .iter()
-            .rev()
-            .filter(|(at, backup)| !stays && *at >= first && backup.hold != Some(Hold::PassedOver));
+        let (left, kept) = (
+            ancestry(&own, continued),
+            ancestry(&own, restore.from.as_ref()),
+        );
+        let is_left = |id| {
+            !kept.contains(id) && (continued == Some(id) || (!kept.is_empty() && left.contains(id)))
+        };
+        let (mut passed, mut resumed) = (Vec::new(), Vec::new());
+        for (at, backup) in own.iter().rev().filter(|_| !stays) {
+            match backup.hold == Some(Hold::PassedOver) {
+                true if kept.contains(&backup.id) => resumed.push(backup.id.clone()),
+                false if *at >= first || is_left(&backup.id) => passed.push(backup.id.clone()),
+                _ => {}
+            }
+        }
         Some(Departure {
-            passed: passed.map(|(_, backup)| backup.id.clone()).collect(),
+            passed,
+            resumed,
             newest: newest.id.clone(),
-            outdated,
             restore,
         })
     }
@@ -105,8 +174,10 @@ impl<'a> Chosen<'a> {
     ) {
         let newest = self.backup;
         let is_in_time = |restore: &&Restore| until.is_none_or(|until| restore.at <= until);
-        let restore_of = |backup: &'a StoredBackup| backup.restore.as_ref().filter(is_in_time);
-        let from = restore_of(newest).and_then(|restore| restore.from.as_ref());
+        let restore_of = |backup: &'a StoredBackup| backup.restores.iter().rfind(is_in_time);
+        let from = newest
+            .last_restore(all, until)
+            .and_then(|restore| restore.from.as_ref());
         let restored = all.iter().find(|backup| Some(&backup.id) == from);
         if let Some(restored) = restored {
             self.backup = restored;
@@ -122,7 +193,15 @@ impl<'a> Chosen<'a> {
             others.find(|backup| backup.hold == Some(hold) && backup.id != taken.id)
         };
         let passed = held(Hold::PassedOver);
-        if restored.is_none() && taken.hold == Some(Hold::PassedOver) {
+        if let Some(restore) = newest
+            .last_restore(all, until)
+            .filter(|_| restored.is_none())
+        {
+            self.warnings.push(format!(
+                "the volume had other data than this backup's since {}, and no backup of that time has it",
+                show_time(restore.at)
+            ));
+        } else if restored.is_none() && taken.hold == Some(Hold::PassedOver) {
             let text = "the volume did not continue from this backup, but from other data that was restored later";
             self.warnings.push(text.into());
         } else if let Some(other) = passed.or((newest.id != taken.id).then_some(newest)) {
@@ -130,7 +209,7 @@ impl<'a> Chosen<'a> {
             let last = own.iter().copied().find_map(restore_of);
             let when = last.map(|restore| format!(" at {}", show_time(restore.at)));
             self.warnings.push(format!(
-                "this backup has the data with which the volume continued after a restore{}; the newest one that was passed over is {other}",
+                "this backup has the data with which the volume continued after a restore or failover{}; the newest one that was passed over is {other}",
                 when.unwrap_or_default()
             ));
             let is_guess =
@@ -207,12 +286,14 @@ mod tests {
             ) else {
                 return "-".into();
             };
+            self.apply(&plan)
+        }
+
+        fn apply(&mut self, plan: &Departure) -> String {
             for backup in &mut self.all {
-                backup
-                    .restore
-                    .take_if(|_| plan.outdated.contains(&backup.id));
+                backup.hold.take_if(|_| plan.resumed.contains(&backup.id));
                 if backup.id == plan.newest {
-                    backup.restore = Some(plan.restore.clone());
+                    backup.restores.push(plan.restore.clone());
                 }
                 if plan.passed.contains(&backup.id) {
                     backup.hold = Some(Hold::PassedOver);
@@ -264,6 +345,65 @@ mod tests {
         assert_eq!(story.chosen(None), "d!c");
         story.give_up();
         assert_eq!(story.chosen(None), "d");
+    }
+
+    /// The test's own account has the backups from which the volume descends after each step.
+    #[test]
+    fn any_time_gets_the_last_backup_of_the_history_that_was_in_force() {
+        for seed in 0..300_u64 {
+            let (mut story, mut random) = (Story::with("0"), seed);
+            let mut below = |limit: usize| {
+                random = random
+                    .wrapping_mul(6_364_136_223_846_793_005)
+                    .wrapping_add(1_442_695_040_888_963_407);
+                (random >> 33) as usize % limit
+            };
+            let mut lines = vec![vec!['0']];
+            for id in 'a'..='t' {
+                let mut line = lines.last().unwrap().clone();
+                match below(4) {
+                    0 => {
+                        line = lines[below(lines.len())].clone();
+                        story.restore(Some(&line.last().unwrap().to_string()), false);
+                    }
+                    1 if lines.len() > 1 => {
+                        let copied = lines.len() - below(2);
+                        story.hour += 1;
+                        let [at, then] = [story.hour, copied as i64].map(|it| Timestamp(it * HOUR));
+                        if let Some(plan) = story.owner.fail_over(&story.all, at, then) {
+                            story.apply(&plan);
+                        }
+                        assert_eq!(
+                            story.owner.fail_over(&story.all, at, then),
+                            None,
+                            "it is repeated"
+                        );
+                        line = lines[copied - 1].clone();
+                    }
+                    _ => {
+                        story.back_up(&id.to_string());
+                        line.push(id);
+                    }
+                }
+                for backup in &story.all {
+                    let is_in_force = line.iter().any(|it| it.to_string() == backup.id);
+                    assert_eq!(
+                        backup.hold.is_none(),
+                        is_in_force,
+                        "seed {seed}: {backup:?} in {line:?}"
+                    );
+                }
+                lines.push(line);
+            }
+            for (hour, line) in (1..).zip(&lines) {
+                let chosen = story.chosen(Some(hour));
+                assert_eq!(
+                    chosen.chars().next(),
+                    line.last().copied(),
+                    "seed {seed} at {hour}"
+                );
+            }
+        }
     }
 
     #[test]
@@ -326,7 +466,7 @@ mod tests {
         let mut story = Story::with("abc");
         assert_eq!(story.restore(None, false), "c");
         assert_eq!(story.restore(Some("a"), false), "b");
-        assert_eq!(story.restore(None, false), "");
+        assert_eq!(story.restore(None, false), "a", "its data was in force");
         assert_eq!(story.chosen(None), "c!");
     }
 
@@ -344,7 +484,7 @@ mod tests {
         story.claim("m");
         assert_eq!(
             story.restore(Some("x"), false),
-            "b",
+            "ba",
             "it gets another swarm's data"
         );
     }

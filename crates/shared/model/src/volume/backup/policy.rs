@@ -1,6 +1,6 @@
 //! The options of the labels for backups and snapshots.
 
-use super::{DEFAULT_MAX_PAUSE, Policy, Retention, SnapshotOptions};
+use super::{DEFAULT_MAX_PAUSE, LONGEST_INTERVAL, Policy, Retention, SnapshotOptions};
 use crate::volume::labels::{duration, options};
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -65,6 +65,10 @@ impl Policy {
 
     fn read_backup_option(&mut self, name: &str, value: &str) -> Result<(), String> {
         let kept = match name {
+            "every" if value == "auto" => {
+                (self.every, self.is_auto) = (Some(LONGEST_INTERVAL), true);
+                return Ok(());
+            }
             "every" => return duration(name, value, EVERY).map(|it| self.every = Some(it)),
             "keep-within" => {
                 return duration(name, value, WITHIN).map(|it| self.retention.within = it);
@@ -157,6 +161,7 @@ mod tests {
         let keep = " every = 1h30m, keep-last=1,keep-hourly=2 ,keep-daily=3,keep-weekly=4,keep-monthly=5,keep-yearly=6,keep-within=2m,max-shrink=7%,check=3m,check-data=8%\n";
         let expected = Policy {
             every: Some(Duration::from_secs(5400)),
+            is_auto: false,
             retention: Retention {
                 last: 1,
                 hourly: 2,

@@ -13,6 +13,8 @@ use std::time::Duration;
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The longest delay after a failure, so that a destination that was briefly away does not cost a daily backup.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
+/// The same with `every=auto`. Its short interval would repeat a pause that is too long each minute.
+const MAX_AUTO_RETRY_DELAY: Duration = Duration::from_secs(600);
 /// The least time that a backup may be late before it is overdue. It covers a restart and the first retries.
 const MIN_GRACE: Duration = Duration::from_secs(300);
 
@@ -115,14 +117,18 @@ impl Failure {
 
 impl ClaimBackups {
     /// When the next run is to begin; `None` during a run, and without a request or a schedule. Only the schedule waits
-    /// after a failure, and never for more than its interval.
+    /// after a failure, and never for more than a stated interval.
     pub fn next_run(&self, now: Timestamp) -> Option<Timestamp> {
         if self.run.is_some() {
             return None;
         }
         let scheduled = self.due(now).map(|(due, every)| {
             let due = self.backup_for_test(now).map_or(due, |at| at.min(due));
-            let retry = self.failure.as_ref().and_then(|it| it.retry_at(every, now));
+            let limit = match self.policy.every.filter(|_| self.policy.adapts()) {
+                Some(longest) => longest.min(MAX_AUTO_RETRY_DELAY),
+                None => every,
+            };
+            let retry = self.failure.as_ref().and_then(|it| it.retry_at(limit, now));
             retry.map_or(due, |at| at.max(due))
         });
         let requested = self.requested.map(|at| at.min(now));
@@ -155,16 +161,14 @@ impl ClaimBackups {
     /// skipped, because a user who asks for a backup expects a new one.
     pub fn is_routine_run(&self) -> bool {
         let last = self.last_good.as_ref().filter(|_| self.failure.is_none());
-        let due = last
-            .zip(self.policy.every)
-            .map(|(last, every)| last.at + every);
+        let due = last.zip(self.every()).map(|(last, every)| last.at + every);
         due.zip(self.run.as_ref())
             .is_some_and(|(due, run)| due <= run.began)
     }
 
     /// When the schedule wants the next backup, and its interval.
     fn due(&self, now: Timestamp) -> Option<(Timestamp, Duration)> {
-        let every = self.policy.every?;
+        let every = self.every()?;
         let last = self.last_good.as_ref().filter(|it| !it.at.is_future(now));
         let since = self.scheduled_since.map(|at| at.min(now));
         Some((last.map(|it| it.at + every).max(since)?, every))

@@ -2,9 +2,11 @@
 
 mod draft;
 mod hosts;
+mod restore;
 mod switch;
 mod undo;
 
+pub(super) use restore::ensure_stays_stopped;
 pub(crate) use undo::undo;
 
 use super::{
@@ -48,7 +50,13 @@ pub(super) fn write(context: &mut RequestContext<'_>, write: StackWrite) -> Plan
             stack.number()
         ));
     }
+    if stack.open_restore().is_some()
+        && !matches!(action, StackAction::Restore(_) | StackAction::Forget)
+    {
+        return precondition(restore::in_progress(&name));
+    }
     let changes = match action {
+        StackAction::Restore(next) => restore::write(context, stack, *next)?,
         StackAction::Deploy(plan) => deploy(context, stack, plan)?,
         StackAction::Rollback(to) => rollback(context, stack, to, false)?,
         StackAction::RollbackCode(to) => {

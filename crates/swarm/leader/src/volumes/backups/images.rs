@@ -8,16 +8,20 @@
 use super::{NotOrdered, STALL_LIMIT, active_destination};
 use crate::images::Directory;
 use crate::volumes::moves::reason;
-use model::volume::backup::{Destination, News, Order, Progress, Report, VolumeBackupChange};
+use model::volume::backup::{
+    ClaimBackups, Destination, News, Order, Progress, Report, VolumeBackupChange,
+};
 use model::{BackupRunId, Change, Feature, IdSource, Node, NodeId, NodeState, Role, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::Store;
 
-/// The longest time between two attempts, which bounds how long a loss stays unnoticed. Each reads the indexes and a share of the data.
-pub const CHECK_PERIOD: Duration = Duration::from_secs(3600);
-/// The shortest time between two attempts. It applies once a volume has been backed up since the last attempt,
-/// because a restore could not use that backup without its image.
+/// The longest time between two attempts, which bounds how long a loss stays unnoticed. Each reads the indexes and a share
+/// of the data, in some dozens of requests.
+pub const CHECK_PERIOD: Duration = Duration::from_secs(12 * 3600);
+/// The time between two attempts while volumes get frequent backups, which a restore could not use without their images.
+pub const BUSY_CHECK_PERIOD: Duration = Duration::from_secs(3600);
+/// The shortest time between two attempts. It applies after a less frequent backup, and after a repository's first one.
 pub const MIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
 
 /// What one leader remembers.
@@ -27,6 +31,8 @@ pub(crate) struct ImageBackups {
     attempt: Option<Attempt>,
     /// When the last attempt began, or else when this leader first decided.
     checked_at: Option<Timestamp>,
+    /// Whether a volume's backup has found its repository empty since then.
+    pub(crate) is_in_doubt: bool,
 }
 
 #[derive(Debug)]
@@ -125,7 +131,7 @@ impl ImageBackups {
             return Next::Wait(Some(check_at).filter(|at| *at > now));
         };
         let is_expected = |id: &&String| !missing.contains(*id) || directory.has(&node.id, id);
-        self.checked_at = Some(now);
+        (self.checked_at, self.is_in_doubt) = (Some(now), false);
         self.attempt = Some(Attempt {
             id: BackupRunId::generate(ids),
             node: node.id.clone(),
@@ -142,11 +148,22 @@ impl ImageBackups {
     fn next_check(&mut self, view: &Store, now: Timestamp) -> Timestamp {
         let last = self.checked_at.get_or_insert(now);
         last.clamp_to(now);
-        let mut saved = (view.claims()).filter_map(|it| it.backups.as_ref()?.last_good.as_ref());
-        match saved.any(|it| it.at > *last && !it.at.is_future(now)) {
-            true => *last + MIN_CHECK_PAUSE,
-            false => *last + CHECK_PERIOD,
-        }
+        let pause = |backups: &ClaimBackups| {
+            let saved = backups
+                .last_good
+                .as_ref()
+                .filter(|it| it.at > *last && !it.at.is_future(now))?;
+            match backups.policy.is_auto || backups.every().is_some_and(|it| it < BUSY_CHECK_PERIOD)
+            {
+                true => (saved.added > 0).then_some(BUSY_CHECK_PERIOD),
+                false => Some(MIN_CHECK_PAUSE),
+            }
+        };
+        let pauses = view.claims().filter_map(|it| pause(it.backups.as_ref()?));
+        *last
+            + pauses
+                .chain(self.is_in_doubt.then_some(MIN_CHECK_PAUSE))
+                .fold(CHECK_PERIOD, Ord::min)
     }
 
     /// The order of the attempt and its node, unless it began for another destination.

@@ -7,6 +7,7 @@ use model::volume::backup::{
     CheckOutcome, News, Order, Phase, Progress, Report, Retention, Run, SnapshotOptions,
     VolumeBackupChange,
 };
+use model::volume::standby::Standbys;
 use model::{Change, Claim, Feature, Meta, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,7 +50,12 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
             retired: Vec::new(),
             discarded: Vec::new(),
             backups: None,
-            standbys: None,
+            standbys: (claim.unsaved_failover().and(claim.standbys.as_ref())).map(|it| {
+                Box::new(Standbys {
+                    failover: it.failover.clone(),
+                    ..Standbys::default()
+                })
+            }),
             ..claim.clone()
         };
         let volumes = group.iter();
@@ -66,6 +72,7 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
             may_skip: group
                 .iter()
                 .any(|(claim, _)| claim.backups.as_ref().is_some_and(|it| it.is_routine_run())),
+            reads_back: group.iter().any(|(claim, _)| claim.needs_read_back()),
         };
         all.entry(run.node.clone()).or_default().push(order);
     }
@@ -122,6 +129,8 @@ pub(crate) fn report(
             let mut saved = saved.filter(|it| may_snapshot && is_id(&it.id));
             if let Some(saved) = &mut saved {
                 (saved.shrunk_from).take_if(|id| !is_id(id) || !view.has(Feature::BackupGuards));
+                let is_auto = claim.backups.as_ref().is_some_and(|it| it.policy.is_auto);
+                (saved.stretch, saved.is_first) = (saved.stretch.filter(|_| is_auto), false);
                 // An older node does not report holds, so the recorded one is carried over.
                 if view
                     .node(node)

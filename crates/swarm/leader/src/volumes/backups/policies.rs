@@ -1,8 +1,11 @@
 //! The policy of each claim, from the labels of the services that write to its volume.
 
 use super::Decided;
-use model::volume::backup::{CheckPolicy, Policy, Retention, SnapshotOptions, VolumeBackupChange};
+use model::volume::backup::{
+    CheckPolicy, ClaimBackups, Policy, Retention, SnapshotOptions, StretchedBy, VolumeBackupChange,
+};
 use model::{Claim, Feature, NodeId, Service, VolumeLabels, stack};
+use notation::mounts::PROTECTED_LABEL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
@@ -11,8 +14,8 @@ use store::Store;
 /// than one log entry has room for.
 const POLICIES_PER_PROPOSAL: usize = 100;
 
-/// A stack's volumes share one snapshot only if their backups are at least this frequent. Such snapshots are short,
-/// so the shared pause is too.
+/// A stack's volumes share one snapshot only if it is protected, or their backups are at least this frequent. Such
+/// snapshots are short, so the shared pause is too.
 const FREQUENT: Duration = Duration::from_secs(5 * 60);
 
 /// A slot of a service that mounts local volumes.
@@ -83,21 +86,33 @@ impl<'a> Writers<'a> {
     /// not fail the others.
     pub(super) fn of_same_stack(&self, view: &Store, tied: &[&'a Claim]) -> Vec<Vec<&'a Claim>> {
         let of_first = |first: &'a Claim| {
-            let stack = stack::of(&self.slots_of(first).next()?.service.spec.labels)?;
-            Some((stack, &first.backups.as_ref()?.policy))
+            let labels = &self.slots_of(first).next()?.service.spec.labels;
+            let backups = first.backups.as_deref()?;
+            let Policy {
+                every,
+                is_auto,
+                snapshot,
+                ..
+            } = &backups.policy;
+            let is_wanted =
+                (*every)? <= FREQUENT || *is_auto || labels.contains_key(PROTECTED_LABEL);
+            (is_wanted && !snapshot.stop && snapshot.before.is_empty())
+                .then_some((stack::of(labels)?, backups))
         };
-        let found = tied.first().and_then(|first| of_first(first));
-        let is_fit = |policy: &Policy| {
-            policy.every.is_some_and(|it| it <= FREQUENT)
-                && !policy.snapshot.stop
-                && policy.snapshot.before.is_empty()
-        };
-        let Some((stack, policy)) = found.filter(|(_, it)| is_fit(it)) else {
+        let Some((stack, first)) = tied.first().and_then(|first| of_first(first)) else {
             return Vec::new();
         };
-        let is_alike = |it: &Policy| it.every == policy.every && it.snapshot == policy.snapshot;
+        let kind = |it: &ClaimBackups| {
+            let is_untracked = it
+                .stretch()
+                .is_some_and(|it| it.by == StretchedBy::Untracked);
+            (it.policy.every, it.policy.is_auto, is_untracked)
+        };
+        let is_alike = |it: &ClaimBackups| {
+            kind(it) == kind(first) && it.policy.snapshot == first.policy.snapshot
+        };
         let joins = |claim: &&Claim| {
-            (claim.backups.as_ref()).is_some_and(|it| it.failure.is_none() && is_alike(&it.policy))
+            (claim.backups.as_ref()).is_some_and(|it| it.failure.is_none() && is_alike(it))
                 && claim.node == tied[0].node
                 && view.stack_owns(stack, claim)
         };
@@ -176,6 +191,7 @@ impl<'a> Writers<'a> {
         let retention = all.iter().map(|it| it.retention).reduce(keep_both);
         Policy {
             every: all.iter().filter_map(|it| it.every).min(),
+            is_auto: all.iter().any(|it| it.is_auto),
             retention: retention.unwrap_or_default(),
             snapshot,
             check: self.check(claim, &all),
@@ -247,6 +263,7 @@ pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
             if policy.has_guards() && !view.has(Feature::BackupGuards) {
                 (policy.retention, policy.check) = Default::default();
             }
+            policy.is_auto &= view.has(Feature::AutoBackups);
             if !has(claim, &policy) {
                 let volume = claim.volume.clone();
                 changes.push(VolumeBackupChange::SetPolicy { volume, policy });

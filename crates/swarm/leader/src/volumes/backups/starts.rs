@@ -8,8 +8,8 @@ use model::feature::Outdated;
 use model::node::Away;
 use model::volume::backup::{CheckPolicy, Phase, VolumeBackupChange};
 use model::{
-    BackupRunId, Claim, ClaimState, Feature, IdSource, Intent, NodeState, Task, TaskState,
-    Timestamp,
+    BackupRunId, Claim, ClaimState, DesiredState, Feature, IdSource, Intent, NodeState, Task,
+    TaskState, Timestamp,
 };
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -63,6 +63,10 @@ fn delay(view: &Store, claim: &Claim) -> Option<String> {
     let status = &view.node(&claim.node)?.status;
     if status.state != NodeState::Ready || status.away == Away::Host {
         return Some(format!("node {} is not ready", claim.host));
+    }
+    // Such a backup would have a part of the restore, or follow its record with the former data.
+    if view.is_being_restored(&claim.volume) {
+        return Some("the volume is being restored".into());
     }
     // A job that is stopped starts again from the beginning.
     let job = || "a job uses the volume, and is not stopped for a snapshot".to_owned();
@@ -166,8 +170,13 @@ pub(super) fn begin(
     let mut due = Vec::new();
     for &claim in claims {
         if let Some(backups) = claim.backups.as_ref().filter(|it| it.run.is_none()) {
+            let lasting = view
+                .tasks_using(claim)
+                .filter(|it| it.desired == DesiredState::Running);
+            let started_at = lasting.filter_map(|it| it.running_at).max();
+            let runs = [backups.next_run(now), claim.extra_backup(started_at)];
             let both = [
-                (backups.next_run(now), false),
+                (runs.into_iter().flatten().min(), false),
                 (backups.next_check(now), true),
             ];
             for (at, is_check) in both {

@@ -182,6 +182,7 @@ impl StoredVolume {
                 added: saved.added,
                 pause: saved.pause,
                 shrunk_from: saved.shrunk_from,
+                ..Saved::default()
             }),
             failure: self.failure.map(|failure| Failure {
                 run: failure.run.into(),

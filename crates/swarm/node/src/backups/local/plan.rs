@@ -99,6 +99,7 @@ impl BackupPlan {
                 // backups, so that neither container loses a backup that it asks for.
                 let intervals = [older.policy.every, policy.every];
                 covered.policy.every = intervals.into_iter().flatten().min();
+                covered.policy.is_auto |= older.policy.is_auto;
                 covered.policy.retention = Retention::default();
                 self.problems.push(problem(
                     format!("the containers of the volume {name} have different labels about backups, so none of its backups is removed"),

@@ -21,7 +21,7 @@ const READINGS: [(&str, &str, Reading); 4] = [
     ("starling_volume_backup_last_restore_timestamp_seconds", "When a volume's last restore test that passed began, or 0",
         |it| it.checks.restored.map_or(0, |at| at.since(Timestamp::default()).as_secs())),
     ("starling_volume_backup_interval_seconds", "The time between a volume's scheduled backups, or 0",
-        |it| it.policy.every.as_ref().map_or(0, Duration::as_secs)),
+        |it| it.every().as_ref().map_or(0, Duration::as_secs)),
 ];
 
 /// Each is 1 while the list has such a problem of the volume.

@@ -86,7 +86,22 @@ pub(super) fn rewrite(
     }
     // A deploy that was open in the backup may have succeeded since, so its deadline must not return the stack.
     for stack in &mut stacks {
-        Arc::make_mut(stack).supersede(now);
+        let stack = Arc::make_mut(stack);
+        stack.supersede(now);
+        // So may a restore of its volumes. Without them, it only starts its services again.
+        if let Some(restore) = &mut stack.restore {
+            // If the hosts still have volumes from different times, only an operator can tell.
+            restore.began_mixed =
+                restore.is_open() && restore.may_be_mixed() && !new_swarm.hosts_lost;
+            if restore.began_mixed {
+                (restore.phase, restore.obstacle) = (
+                    model::stack::RestorePhase::Failed,
+                    "the swarm was restored during its switch".into(),
+                );
+            }
+            restore.volumes.clear();
+            restore.is_cancelled = restore.is_open();
+        }
     }
     if new_swarm.clone {
         (tasks, nodes, removed, audit) = Default::default();

@@ -1,9 +1,9 @@
 //! Stores blocks of files as blobs, on several threads.
 
-use super::catalog::{Catalog, Evidence};
+use super::catalog::{Catalog, Content, Evidence};
 use crate::child::blobs::Blobs;
-use crate::child::lock::Purpose;
-use crate::child::open::{damage, open};
+use crate::child::lock::{self, Purpose};
+use crate::child::open::{damage, open, open_locked};
 use crate::child::packs::{self, Entry, Writer, Written};
 use crate::child::session::Session;
 use crate::child::snapshots::SnapshotFiles;
@@ -16,7 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 use volume_fs::changes::{BLOCK, BlockSet};
 
 /// The number of blocks that one thread gets at a time. They make 4 MiB, so starting the thread costs little.
@@ -43,6 +42,10 @@ struct Stored {
 }
 
 impl Stored {
+    fn has_blob(&self, (id, is_tree): (Id, bool)) -> bool {
+        self.has(id, [BlobType::Data, BlobType::Tree][usize::from(is_tree)])
+    }
+
     fn has(&self, id: Id, kind: BlobType) -> bool {
         self.known.contains(&(id, kind == BlobType::Tree))
             || self.index.as_ref().is_some_and(|it| it.has(id, kind))
@@ -87,22 +90,63 @@ fn read(file: &File, block: u64, size: u64) -> io::Result<Vec<u8>> {
     Ok(data)
 }
 
+/// Whether these blocks of a file are those of `content`.
+pub(super) fn has_content(file: &File, content: &Content, blocks: &BlockSet) -> io::Result<bool> {
+    let (all, count) = (
+        blocks.ranges().iter().cloned().flatten(),
+        content.size.div_ceil(BLOCK),
+    );
+    let mut readable = None;
+    for block in all.take_while(|it| *it < count) {
+        let file = match &mut readable {
+            Some(file) => file,
+            none => none.insert(File::open(rooted::proc_path(file, b""))?),
+        };
+        let is_same = match content.blocks.get(&block) {
+            Some(id) => packs::id_of(&read(file, block, content.size)?) == *id,
+            None => {
+                next_data(file, block)? != Some(block)
+                    || read(file, block, content.size)?.iter().all(|it| *it == 0)
+            }
+        };
+        if !is_same {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// What precedes a [`BlockStore`] in its backup.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum After {
+    Nothing,
+    Refresh,
+    Shortcut,
+}
+
 impl BlockStore {
     /// Opens the repository, and takes the evidence out of the catalog. The indexes are read unless that evidence still
     /// holds. `look` runs before this is decided, so that any damage that it finds invalidates the evidence.
     ///
-    /// Without `lists_packs`, the packs are not listed again if all indexes of the evidence still exist. That is safe
-    /// because a prune deletes an index before the packs that it names.
+    /// After a refresh or a shortcut, the packs are not listed again if all indexes of the evidence still exist. That is
+    /// safe because a prune deletes an index before the packs that it names.
     pub(super) fn open(
         session: &'static Session,
         mut catalog: Option<&mut Catalog>,
-        lists_packs: bool,
+        after: After,
         look: impl FnOnce(&mut Evidence) -> Result<()>,
     ) -> Result<BlockStore> {
-        let (repository, files) = open(session, Purpose::BackUp)?;
-        let mut earlier = catalog.as_mut().and_then(|it| it.evidence.take());
-        let mut evidence = Evidence::take(session, earlier.as_ref().filter(|_| !lists_packs))?;
-        if let Some(earlier) = earlier.as_mut().filter(|it| it.hour == evidence.hour) {
+        let opened = match after {
+            After::Shortcut => lock::acquire(session, Purpose::BackUp).map(|()| None)?,
+            _ => Some(open(session, Purpose::BackUp)?),
+        };
+        let earlier = catalog.as_mut().and_then(|it| it.evidence.take());
+        let mut earlier = earlier.filter(Evidence::is_recent);
+        let mut evidence = Evidence::take(
+            session,
+            earlier.as_ref().filter(|_| after != After::Nothing),
+        )?;
+        if let Some(earlier) = &mut earlier {
             evidence.snapshots = std::mem::take(&mut earlier.snapshots);
         }
         look(&mut evidence)?;
@@ -112,9 +156,10 @@ impl BlockStore {
         };
         match catalog.zip(earlier) {
             Some((catalog, earlier)) if earlier.holds(session, &evidence)? => {
-                stored.known = catalog.blobs().collect();
+                (stored.known, evidence.hour) = (catalog.blobs().collect(), earlier.hour);
             }
             _ => {
+                let (repository, files) = opened.map_or_else(|| open_locked(session, true), Ok)?;
                 let repository = repository.to_indexed().map_err(damage(session))?;
                 stored.index = Some(Blobs::new(session, repository, files));
             }
@@ -135,6 +180,10 @@ impl BlockStore {
 
     pub(super) fn has(&self, id: Id, kind: BlobType) -> bool {
         self.stored.has(id, kind)
+    }
+
+    pub(super) fn has_all(&self, catalog: &Catalog) -> bool {
+        catalog.blobs().all(|it| self.stored.has_blob(it))
     }
 
     pub(super) fn store(&mut self, kind: BlobType, content: &[u8]) -> Result<Id> {
@@ -217,8 +266,8 @@ impl BlockStore {
         Ok(())
     }
 
-    /// Writes the unfinished packs and the index, and then the catalog. Lost blobs are dropped from [`Catalog::others`].
-    pub(super) fn finish(mut self, catalog: &mut Catalog, live: &Path) -> Result<()> {
+    /// Writes the unfinished packs and the index, and notes them in the catalog. Lost blobs are dropped from [`Catalog::others`].
+    pub(super) fn finish(mut self, catalog: &mut Catalog) -> Result<()> {
         let (added, written) = self.writer.finish_and_list()?;
         for Written { kind, id, size } in written {
             match kind {
@@ -226,20 +275,13 @@ impl BlockStore {
                 _ => self.evidence.packs.insert(id, size),
             };
         }
-        let kind = |is_tree| {
-            if is_tree {
-                BlobType::Tree
-            } else {
-                BlobType::Data
-            }
-        };
-        let has = |(id, is_tree): (Id, bool)| self.stored.has(id, kind(is_tree));
+        let has = |blob| self.stored.has_blob(blob);
         catalog.others.retain(|it| has(*it));
         // The catalog gets no evidence while there is damage, so that each backup reads the indexes, finds the damage and
         // reports it.
         let is_intact = isolation::lock(&self.session.noted).is_none() && catalog.blobs().all(has);
         catalog.evidence = is_intact.then_some(self.evidence);
         catalog.added += added;
-        catalog.write(live)
+        Ok(())
     }
 }

@@ -2,7 +2,7 @@
 //! the next backup then reads the whole volume.
 
 use crate::child::session::Session;
-use crate::child::snapshots::{self, SnapshotFiles};
+use crate::child::snapshots::SnapshotFiles;
 use crate::child::{damage, files, hour_of, now};
 use crate::{Error, Result};
 use rustic_core::{FileType, Id};
@@ -11,18 +11,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::SystemTime;
-use volume_fs::changes::{Mark, catalog_of};
+use volume_fs::changes::{BLOCK, Baseline, Mark, catalog_of};
+
+/// The hours for which [`Evidence`] spares backups the indexes. It ends because a failing disk can change a file.
+const EVIDENCE_HOURS: i64 = 24;
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Catalog {
+pub(in crate::child) struct Catalog {
     /// The moment up to which the catalog is right. Its entries for blocks that were written later may be outdated.
     pub(super) mark: Mark,
     /// The content of each file, by inode.
     pub(super) files: BTreeMap<u64, Content>,
-    /// The other blobs of the last backup, and whether each is a directory.
+    /// The directories that have no file with several names below them, by inode.
+    #[serde(default)]
+    pub(super) directories: BTreeMap<u64, Directory>,
+    /// The other blobs of the backups since the last refresh, and whether each is a directory.
     pub(super) others: BTreeSet<(Id, bool)>,
     /// Shows that the repository has all blobs of the catalog. Absent if that is not known.
-    pub(super) evidence: Option<Evidence>,
+    pub(in crate::child) evidence: Option<Evidence>,
     /// The bytes by which the repository has grown since the refresh began. They count for the backup that follows it.
     #[serde(default)]
     pub(super) added: u64,
@@ -36,14 +42,13 @@ pub(super) struct Catalog {
 /// the blobs are there for as long as the files are. This saves a frequent backup from reading the indexes and snapshot
 /// files of all earlier backups.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Evidence {
-    /// The hour since 1970 in which the indexes were read. The evidence holds only within that hour, because a failing disk
-    /// can change a file.
+pub(in crate::child) struct Evidence {
+    /// The hour since 1970 in which the indexes were read.
     pub(super) hour: i64,
     /// The size of each index file.
     pub(super) indexes: BTreeMap<Id, u32>,
     pub(super) packs: BTreeMap<Id, u32>,
-    pub(super) snapshots: SnapshotFiles,
+    pub(in crate::child) snapshots: SnapshotFiles,
 }
 
 fn is_subset(some: &BTreeMap<Id, u32>, all: &BTreeMap<Id, u32>) -> bool {
@@ -66,31 +71,35 @@ impl Evidence {
         })
     }
 
-    /// Whether this evidence is still valid: it is from the same hour as `now`, all of its files are in `now`, and no
-    /// damage is known.
+    pub(super) fn is_recent(&self) -> bool {
+        (0..EVIDENCE_HOURS).contains(&(hour_of(now()) - self.hour))
+    }
+
+    /// Whether all of its files are in `now`, and no damage is known.
     pub(super) fn holds(&self, session: &Session, now: &Evidence) -> Result<bool> {
-        Ok(self.hour == now.hour
-            && isolation::lock(&session.noted).is_none()
+        Ok(isolation::lock(&session.noted).is_none()
             && is_subset(&self.indexes, &now.indexes)
             && is_subset(&self.packs, &now.packs)
             && damage::records(session)?.is_empty())
     }
 }
 
-/// See [`crate::confirm`].
-pub(in crate::child) fn confirm(session: &Session, live: &Path, id: &str) -> Result<()> {
-    snapshots::get(session, id)?;
-    match Catalog::read(live).and_then(|it| it.evidence) {
-        Some(evidence) if evidence.holds(session, &Evidence::take(session, None)?)? => Ok(()),
-        _ => Err(Error::other(
-            "the repository has changed, or its indexes are due to be read",
-        )),
-    }
+/// A directory as a backup has it.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Directory {
+    pub(super) tree: Id,
+    /// The number of regular files below it.
+    pub(super) files: u64,
+    /// Their sizes.
+    pub(super) bytes: u64,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Content {
     pub(super) size: u64,
+    /// The inode of the nearest one of [`Catalog::directories`] above it; 0 for none.
+    #[serde(default)]
+    pub(super) directory: u64,
     /// The blob of each block, by the block's number. Holes have no entry.
     pub(super) blocks: BTreeMap<u64, Id>,
 }
@@ -105,6 +114,24 @@ impl Catalog {
         })
     }
 
+    pub(super) fn baseline(&self) -> Baseline {
+        let stored = |it: &Content| it.size.min(it.blocks.len() as u64 * BLOCK);
+        Baseline {
+            mark: self.mark,
+            files: self.files.keys().copied().collect(),
+            directories: self.directories.keys().copied().collect(),
+            bytes: self.files.values().map(stored).sum(),
+        }
+    }
+
+    /// Whether a file has changed, but not its directory. The server may not know a name of a file that had several.
+    pub(super) fn hides_change(&self, touched: &BTreeSet<u64>) -> bool {
+        let mut changed = touched.iter().filter_map(|it| self.files.get(it));
+        changed.any(|it| {
+            self.directories.contains_key(&it.directory) && !touched.contains(&it.directory)
+        })
+    }
+
     pub(super) fn blobs(&self) -> impl Iterator<Item = (Id, bool)> {
         let blocks = self.files.values().flat_map(|it| it.blocks.values());
         blocks
@@ -112,7 +139,7 @@ impl Catalog {
             .chain(self.others.iter().copied())
     }
 
-    pub(super) fn write(&self, live: &Path) -> Result<()> {
+    pub(in crate::child) fn write(&self, live: &Path) -> Result<()> {
         let path = catalog_of(live);
         let written = disk::replace(&path, disk::PRIVATE).write_with(|file| {
             let mut out = BufWriter::new(file);

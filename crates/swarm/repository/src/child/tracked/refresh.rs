@@ -1,6 +1,6 @@
 //! Brings the catalog up to date from the live volume, and compares a share of the blocks that should not have changed.
 
-use super::blocks::{BlockStore, length_of, unreadable};
+use super::blocks::{After, BlockStore, length_of, unreadable};
 use super::catalog::{Catalog, Content};
 use crate::child::session::Session;
 use crate::child::walk::MAX_DEPTH;
@@ -19,13 +19,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 use volume_fs::Server;
-use volume_fs::changes::{BLOCK, Baseline, BlockSet, WHOLE, catalog_of, due_blocks};
+use volume_fs::changes::{BLOCK, BlockSet, WHOLE, catalog_of, due_blocks};
 
 /// The most passes over the volume. Without a limit, the passes would never end for a volume that changes faster than it is
 /// stored.
 const MAX_PASSES: usize = 4;
 /// If fewer blocks than this have changed during a pass, no further pass is made, and the snapshot copies them. They make 64 MiB.
-const FEW_BLOCKS: u64 = 512;
+pub(super) const FEW_BLOCKS: u64 = 512;
 /// The most files that a volume with a catalog may have. The daemon gets a list of them, which must fit into one frame.
 const MAX_FILES: usize = 1_000_000;
 
@@ -33,17 +33,17 @@ fn unanswered(error: io::Error) -> Error {
     Error::other(format!("the volume's server does not answer: {error}"))
 }
 
-fn seconds(time: SystemTime) -> u64 {
+pub(super) fn seconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).map_or(0, |it| it.as_secs())
 }
 
-fn timestamp(time: SystemTime) -> Timestamp {
+pub(super) fn timestamp(time: SystemTime) -> Timestamp {
     Timestamp::default() + time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 fn has_too_many_files(session: &Session, live: &Path) -> Result<bool> {
     let mut count = 0;
-    let visited = each_file(session, live, |_, _, _| {
+    let visited = each_file(session, live, &|_| true, |_, _, _| {
         count += 1;
         Ok(())
     });
@@ -59,10 +59,16 @@ pub(in crate::child) fn refresh(
     if catalog.is_none() && has_too_many_files(session, live)? {
         return Ok(Refreshed::default());
     }
+    let is_due = catalog.as_ref().is_none_or(super::shortcut::is_refresh_due);
+    if let Some(catalog) = catalog.as_ref().filter(|_| !is_due)
+        && let Some(refreshed) = super::shortcut::take(session, server, live, catalog)?
+    {
+        return Ok(refreshed);
+    }
     // Reading back continues from the start of the previous refresh, where that one stopped. The time of its backup is
     // later, and would leave a gap.
     let previous = catalog.as_ref().map(|it| timestamp(it.compared_at));
-    let mut store = BlockStore::open(session, catalog.as_mut(), true, |evidence| {
+    let mut store = BlockStore::open(session, catalog.as_mut(), After::Nothing, |evidence| {
         let stored = snapshots::all_beside(session, &mut evidence.snapshots)?.inventory;
         let packs = evidence.packs.clone().into_iter().collect();
         save::read_back(session, packs, &stored, previous, timestamp(began));
@@ -75,7 +81,13 @@ pub(in crate::child) fn refresh(
         .as_mut()
         .map(|it| std::mem::take(&mut it.others))
         .unwrap_or_default();
-    let (mut refreshed, mut previous) = (Refreshed::default(), u64::MAX);
+    let (mut refreshed, mut previous) = (
+        Refreshed {
+            is_periodic: is_due,
+            ..Refreshed::default()
+        },
+        u64::MAX,
+    );
     let mut changes = server.changes(catalog.as_ref().map(|it| it.mark));
     for passes in 1.. {
         let asked = changes.map_err(unanswered)?;
@@ -92,7 +104,7 @@ pub(in crate::child) fn refresh(
             differing: BTreeMap::new(),
             blocks_read: 0,
         };
-        each_file(session, live, |file, size, inode| {
+        each_file(session, live, &|_| true, |file, size, inode| {
             pass.file(file, size, inode)
         })
         .map_err(unreadable)??;
@@ -109,6 +121,7 @@ pub(in crate::child) fn refresh(
         catalog = Some(Catalog {
             mark,
             files: pass.new,
+            directories: BTreeMap::new(),
             others: BTreeSet::new(),
             evidence: None,
             added: 0,
@@ -128,12 +141,10 @@ pub(in crate::child) fn refresh(
         return Ok(refreshed);
     };
     catalog.others.append(&mut others);
-    store.finish(&mut catalog, live)?;
+    store.finish(&mut catalog)?;
+    catalog.write(live)?;
     refreshed.damage = isolation::lock(&session.noted).take().map(|it| it.text);
-    refreshed.baseline = Some(Baseline {
-        mark: catalog.mark,
-        files: catalog.files.into_keys().collect(),
-    });
+    refreshed.baseline = Some(catalog.baseline());
     Ok(refreshed)
 }
 
@@ -228,10 +239,11 @@ impl Pass<'_> {
 }
 
 /// Calls `visit` with each regular file, its size and its inode. A file that is moved meanwhile may be missed. No symlink
-/// is followed, and no mount is entered.
-fn each_file(
+/// is followed, and no mount is entered. `enters` gets the inode of each directory below the root.
+pub(super) fn each_file(
     session: &Session,
     root: &Path,
+    enters: &dyn Fn(u64) -> bool,
     mut visit: impl FnMut(&File, u64, u64) -> Result<()>,
 ) -> io::Result<Result<()>> {
     let list = |directory: File| {
@@ -253,7 +265,7 @@ fn each_file(
                 file => File::from(file?),
             };
         let stat = file.metadata()?;
-        if stat.dev() == device && stat.is_dir() && stack.len() <= MAX_DEPTH {
+        if stat.dev() == device && stat.is_dir() && enters(stat.ino()) && stack.len() <= MAX_DEPTH {
             // A directory that cannot be listed is skipped. The snapshot copies its files, or reports the error if it persists.
             stack.extend(list(file).ok());
         } else if stat.dev() == device

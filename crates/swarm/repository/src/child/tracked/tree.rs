@@ -1,25 +1,26 @@
 //! Stores the directories of a partial copy, with the content of its files from the copy or from the catalog.
 
-use super::blocks::{BlockStore, length_of, unreadable};
-use super::catalog::Catalog;
+use super::blocks::{After, BlockStore, length_of, unreadable};
+use super::catalog::{Catalog, Content, Directory};
+use super::shortcut::KNOWN_FOLDERS;
+use crate::child::holds;
 use crate::child::large::HOLE_BYTES;
 use crate::child::session::Session;
 use crate::child::snapshots::SnapshotFiles;
 use crate::child::walk::{self, Walk};
-use crate::{Error, Result};
+use crate::{Error, Result, Shortcut};
 use model::Timestamp;
 use rustic_core::repofile::{BlobType, Node, SnapshotFile, SnapshotSummary, Tree};
-use rustic_core::{DataId, Id, TreeId};
+use rustic_core::{DataId, Id};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use volume_fs::changes::{BLOCK, PartialCopy};
+use volume_fs::changes::{BLOCK, CopiedDirectory, PartialCopy};
 
 /// Builds the backup of a partial copy: a snapshot of a volume that has only the blocks written since the catalog's mark.
 pub(in crate::child) struct TreeBuilder<'a> {
     session: &'static Session,
-    live: &'a Path,
     store: BlockStore,
     copy: &'a PartialCopy,
     catalog: Catalog,
@@ -27,10 +28,17 @@ pub(in crate::child) struct TreeBuilder<'a> {
     others: BTreeSet<(Id, bool)>,
     /// The blobs of zeros, by their size.
     zeros: BTreeMap<u64, Id>,
-    /// The open directories, each with its entries so far.
-    stack: Vec<(Node, Tree)>,
+    stack: Vec<(Node, OpenDirectory)>,
     /// The top tree of restic's snapshot. Its only entry is the volume's root.
-    top: Tree,
+    top: OpenDirectory,
+}
+
+/// A directory with its entries so far.
+#[derive(Default)]
+struct OpenDirectory {
+    entries: Tree,
+    stored: Directory,
+    copied: Option<CopiedDirectory>,
 }
 
 fn outdated() -> Error {
@@ -41,21 +49,43 @@ impl<'a> TreeBuilder<'a> {
     /// Opens the repository.
     pub(in crate::child) fn open(
         session: &'static Session,
-        live: &'a Path,
         copy: &'a PartialCopy,
+        live: &Path,
+        shortcut: Option<&Shortcut>,
     ) -> Result<Self> {
         let catalog = Catalog::read(live).filter(|it| it.mark == copy.mark);
         let mut catalog = catalog.ok_or_else(outdated)?;
+        if let Some(shortcut) = shortcut {
+            // Somebody may lift that kind of hold at any time, and the backup must not report it again.
+            let has_shrunk = shortcut
+                .files
+                .iter()
+                .any(|it| it.0.ends_with(holds::SHRUNK));
+            let folders = if has_shrunk { &[] } else { &KNOWN_FOLDERS[..] };
+            session.assume(folders, shortcut.files.clone());
+        }
+        let after = shortcut.map_or(After::Refresh, |_| After::Shortcut);
+        let (store, mut others) = (
+            BlockStore::open(session, Some(&mut catalog), after, |_| Ok(()))?,
+            BTreeSet::new(),
+        );
+        if let Some(shortcut) = shortcut {
+            // A prune by another host may have removed blobs of the directories that are left out.
+            if !store.has_all(&catalog) || catalog.hides_change(&copy.touched) {
+                return Err(outdated());
+            }
+            (catalog.directories).retain(|inode, _| !copy.touched.contains(inode));
+            (catalog.mark, others) = (shortcut.mark, std::mem::take(&mut catalog.others));
+        }
         Ok(TreeBuilder {
             session,
-            live,
-            store: BlockStore::open(session, Some(&mut catalog), false, |_| Ok(()))?,
+            store,
             copy,
             catalog,
-            others: BTreeSet::new(),
+            others,
             zeros: BTreeMap::new(),
             stack: Vec::new(),
-            top: Tree::default(),
+            top: OpenDirectory::default(),
         })
     }
 
@@ -64,22 +94,24 @@ impl<'a> TreeBuilder<'a> {
         self.store.snapshot_files()
     }
 
-    /// Gives the snapshot the tree of the copy at `root`.
+    /// Gives the snapshot the tree of the copy at `root`. Returns the catalog with the content of the copy.
     pub(in crate::child) fn store(
         mut self,
         root: &Path,
         at: Timestamp,
         snapshot: &mut SnapshotFile,
-    ) -> Result<()> {
-        let (mut walk, mut summary) = (
-            Walk::new(self.session, root, None, at),
-            SnapshotSummary::default(),
-        );
+    ) -> Result<Catalog> {
+        let mut walk = Walk::new(self.session, root, None, at);
         while let Some(entry) = walk.next() {
-            let mut node = entry.node;
+            let (mut node, mut size) = (entry.node, Directory::default());
             self.close_down_to(walk.depth() - usize::from(node.is_dir()))?;
             if node.is_dir() {
-                self.stack.push((node, Tree::default()));
+                let inode = walk.directory_inode().map_err(unreadable)?;
+                let open = OpenDirectory {
+                    copied: self.copy.directories.get(&inode).copied(),
+                    ..OpenDirectory::default()
+                };
+                self.stack.push((node, open));
                 continue;
             }
             if node.is_file() {
@@ -88,20 +120,21 @@ impl<'a> TreeBuilder<'a> {
                 // With a fixed change time, the blob of a directory stays the same while its files do. And no later backup
                 // can conclude from this time that a file is unchanged.
                 node.meta.ctime = Some(walk::time(0, 0));
-                summary.total_files_processed += 1;
-                summary.total_bytes_processed += node.meta.size;
+                (size.files, size.bytes) = (1, node.meta.size);
             }
-            self.add(node);
+            self.add(node, size);
         }
         self.close_down_to(0)?;
         let top = std::mem::take(&mut self.top);
-        snapshot.tree = self.store_directory(&top)?;
+        snapshot.tree = self.store_directory(&top.entries)?.into();
         self.catalog.others = self.others;
-        self.store.finish(&mut self.catalog, self.live)?;
-        summary.data_added_packed = self.catalog.added;
+        self.store.finish(&mut self.catalog)?;
+        let summary = snapshot.summary.insert(SnapshotSummary::default());
+        (summary.total_files_processed, summary.total_bytes_processed) =
+            (top.stored.files, top.stored.bytes);
+        summary.data_added_packed = std::mem::take(&mut self.catalog.added);
         snapshot.paths.add(walk::ROOT.into());
-        snapshot.summary = Some(summary);
-        Ok(())
+        Ok(self.catalog)
     }
 
     fn store_other(&mut self, kind: BlobType, content: &[u8]) -> Result<Id> {
@@ -110,25 +143,36 @@ impl<'a> TreeBuilder<'a> {
         Ok(id)
     }
 
-    fn add(&mut self, node: Node) {
-        let tree = self
-            .stack
-            .last_mut()
-            .map_or(&mut self.top, |(_, tree)| tree);
-        tree.nodes.push(node);
+    fn add(&mut self, node: Node, size: Directory) {
+        let open = self.stack.last_mut().map_or(&mut self.top, |it| &mut it.1);
+        open.entries.nodes.push(node);
+        open.stored.files += size.files;
+        open.stored.bytes += size.bytes;
     }
 
-    fn store_directory(&mut self, tree: &Tree) -> Result<TreeId> {
+    fn store_directory(&mut self, tree: &Tree) -> Result<Id> {
         let json = tree.serialize().map_err(Error::other)?.0;
-        Ok(self.store_other(BlobType::Tree, &json)?.into())
+        self.store_other(BlobType::Tree, &json)
     }
 
     fn close_down_to(&mut self, depth: usize) -> Result<()> {
         while self.stack.len() > depth
-            && let Some((mut node, tree)) = self.stack.pop()
+            && let Some((mut node, open)) = self.stack.pop()
         {
-            node.subtree = Some(self.store_directory(&tree)?);
-            self.add(node);
+            let stored = match open.copied.filter(|it| it.is_left_out) {
+                Some(it) => *self
+                    .catalog
+                    .directories
+                    .get(&it.inode)
+                    .ok_or_else(outdated)?,
+                None => Directory {
+                    tree: self.store_directory(&open.entries)?,
+                    ..open.stored
+                },
+            };
+            (self.catalog.directories).extend(open.copied.map(|it| (it.inode, stored)));
+            node.subtree = Some(stored.tree.into());
+            self.add(node, stored);
         }
         Ok(())
     }
@@ -137,7 +181,6 @@ impl<'a> TreeBuilder<'a> {
         let own = file.metadata().map_err(unreadable)?.ino();
         let (inode, copied) = self.copy.files.get(&own).ok_or_else(outdated)?;
         let mut blocks = self.store.store_blocks(file, size, copied)?;
-        self.others.extend(blocks.values().map(|id| (*id, false)));
         let known = self.catalog.files.get(inode);
         let known_size = known.map_or(0, |it| it.size);
         if known_size != size && !copied.contains(known_size.min(size) / BLOCK) {
@@ -153,12 +196,26 @@ impl<'a> TreeBuilder<'a> {
             }
         }
         let (mut content, mut offset) = (Vec::new(), 0);
-        for (block, id) in blocks {
+        for (&block, &id) in &blocks {
             self.fill(&mut content, block * BLOCK - offset)?;
             content.push(id.into());
             offset = block * BLOCK + length_of(block, size);
         }
         self.fill(&mut content, size - offset)?;
+        let directory = self
+            .stack
+            .iter()
+            .rev()
+            .find_map(|it| it.1.copied)
+            .map_or(0, |it| it.inode);
+        self.catalog.files.insert(
+            *inode,
+            Content {
+                size,
+                directory,
+                blocks,
+            },
+        );
         Ok(content)
     }
 

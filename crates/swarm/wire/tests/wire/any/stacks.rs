@@ -78,14 +78,79 @@ pub fn stack() -> BoxedStrategy<Arc<Stack>> {
                 source: it.8,
             })
         });
-    (text(), meta(), vec(revision, 0..3))
-        .prop_map(|(name, meta, revisions)| {
+    (text(), meta(), vec(revision, 0..3), of(restore()))
+        .prop_map(|(name, meta, revisions, restore)| {
             Arc::new(Stack {
                 name,
                 meta,
                 revisions,
+                restore,
             })
         })
+        .boxed()
+}
+
+fn restore() -> BoxedStrategy<Box<model::stack::StackRestore>> {
+    use model::stack::RestorePhase::*;
+    let volume = (
+        [text(), text(), text(), text()],
+        id(),
+        id(),
+        any::<([u64; 2], [bool; 2], [i64; 2])>(),
+    )
+        .prop_map(
+            |(
+                [name, source, copy, replaces],
+                from,
+                to,
+                ([bytes, total], [is_copied, is_switched], times),
+            )| model::stack::RestoredVolume {
+                name,
+                source,
+                from,
+                to,
+                copy,
+                bytes,
+                total,
+                is_copied,
+                replaces,
+                is_switched,
+                source_until: model::Timestamp(times[0]),
+                replaced_at: model::Timestamp(times[1]),
+            },
+        );
+    let phase = proptest::sample::select(vec![Copying, Stopping, Switching, Succeeded, Failed]);
+    (
+        any::<(u64, u64, Option<i64>, i64, [bool; 2])>(),
+        phase,
+        text(),
+        vec(volume, 0..2),
+        [texts(), texts()],
+    )
+        .prop_map(
+            |(
+                (number, step, at, since, [is_cancelled, began_mixed]),
+                phase,
+                obstacle,
+                volumes,
+                [stopped, warnings],
+            )| {
+                let (at, since) = (at.map(model::Timestamp), model::Timestamp(since));
+                Box::new(model::stack::StackRestore {
+                    number,
+                    step,
+                    at,
+                    phase,
+                    since,
+                    obstacle,
+                    is_cancelled,
+                    volumes,
+                    stopped,
+                    began_mixed,
+                    warnings,
+                })
+            },
+        )
         .boxed()
 }
 
@@ -121,6 +186,7 @@ pub fn change() -> BoxedStrategy<Box<StackChange>> {
             from,
             to
         }),
+        restore().prop_map(StackStep::Restore),
         Just(StackStep::Forget),
     ];
     (text(), any::<u64>(), step)
@@ -145,6 +211,7 @@ pub fn write() -> BoxedStrategy<StackWrite> {
         plan.prop_map(StackAction::Deploy),
         any::<u64>().prop_map(StackAction::Rollback),
         any::<u64>().prop_map(StackAction::RollbackCode),
+        restore().prop_map(StackAction::Restore),
         Just(StackAction::Promote),
         Just(StackAction::Forget),
     ];

@@ -118,13 +118,20 @@ fn outcome() -> BoxedStrategy<CheckOutcome> {
 }
 
 fn policy() -> BoxedStrategy<Policy> {
-    let policy = |(every, retention, snapshot, check)| Policy {
+    let policy = |(every, retention, snapshot, check, is_auto)| Policy {
+        is_auto,
         check,
         every,
         retention,
         snapshot,
     };
-    (of(nanos()), retention(), snapshot(), check_policy())
+    (
+        of(nanos()),
+        retention(),
+        snapshot(),
+        check_policy(),
+        any::<bool>(),
+    )
         .prop_map(policy)
         .boxed()
 }
@@ -146,6 +153,8 @@ pub fn destination() -> BoxedStrategy<Destination> {
 }
 
 fn saved() -> BoxedStrategy<Saved> {
+    use model::volume::backup::{Stretch, StretchedBy::*};
+    let by = proptest::sample::select(vec![Cpu, Pause, Uploads, Untracked]);
     let saved = (
         id(),
         text(),
@@ -153,8 +162,12 @@ fn saved() -> BoxedStrategy<Saved> {
         any::<[u64; 2]>(),
         nanos(),
         of(words()),
+        of((nanos(), by).prop_map(|(every, by)| Stretch { every, by })),
+        any::<bool>(),
     )
         .prop_map(|it| Saved {
+            stretch: it.6,
+            is_first: it.7,
             shrunk_from: it.5,
             run: it.0,
             id: it.1,
@@ -263,26 +276,32 @@ pub fn change() -> BoxedStrategy<VolumeBackupChange> {
 
 pub fn orders() -> BoxedStrategy<(Vec<Order>, BTreeMap<String, Access>)> {
     let volumes = vec((claim().prop_map(Arc::new), retention()).boxed(), 0..2);
-    let checked =
-        (text(), text(), any::<[u32; 2]>()).prop_map(|(name, backup, [first, percent])| {
-            CheckedVolume {
-                name,
-                backup,
-                share: Share { first, percent },
-            }
-        });
+    let checked = (text(), text(), any::<[u32; 2]>(), nanos()).prop_map(
+        |(name, backup, [first, percent], limit)| CheckedVolume {
+            name,
+            backup,
+            share: Share {
+                first,
+                percent,
+                limit,
+            },
+        },
+    );
     let order = prop_oneof![
         (id(), vec(checked, 0..2), check_policy()).prop_map(|(id, volumes, policy)| Order::Check {
             id,
             volumes,
             policy
         }),
-        (id(), volumes, snapshot(), any::<bool>(), any::<bool>()).prop_map(|it| Order::Volumes {
-            may_skip: it.4,
-            id: it.0,
-            volumes: it.1,
-            snapshot: it.2,
-            may_snapshot: it.3,
+        (id(), volumes, snapshot(), any::<bool>(), any::<[bool; 2]>()).prop_map(|it| {
+            Order::Volumes {
+                may_skip: it.4[0],
+                reads_back: it.4[1],
+                id: it.0,
+                volumes: it.1,
+                snapshot: it.2,
+                may_snapshot: it.3,
+            }
         }),
         (id(), images()).prop_map(|(id, images)| Order::Images { id, images }),
     ];

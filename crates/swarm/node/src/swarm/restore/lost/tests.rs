@@ -84,6 +84,7 @@ fn newest(repositories: impl IntoIterator<Item = (String, Vec<Backup>)>) -> Newe
             Inventory {
                 files: Default::default(),
                 refreshed: Default::default(),
+                cpu: Default::default(),
                 backups,
                 damaged,
                 damage: None,
@@ -120,6 +121,7 @@ fn the_backups_of_another_swarm_are_neither_preferred_nor_claimed() {
         Inventory {
             files: Default::default(),
             refreshed: Default::default(),
+            cpu: Default::default(),
             backups,
             damaged,
             damage: None,
@@ -137,6 +139,7 @@ fn a_time_chooses_the_backups_and_lets_no_volume_start_empty() {
         let found = Inventory {
             files: Default::default(),
             refreshed: Default::default(),
+            cpu: Default::default(),
             backups: times.iter().map(made).collect(),
             damaged: Vec::new(),
             damage: None,

@@ -1,0 +1,313 @@
+//! Chooses the next step of a restore from the swarm's state.
+
+use crate::routes::copies;
+use model::control::Found;
+use model::stack::{RestorePhase, RestoredVolume, StackRestore};
+use model::volume::copies::VolumeCopy;
+use model::{Availability, Claim, DesiredState, Node, NodeId, NodeState, Task, Timestamp};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a node is down during the switch before its volumes are restored on another. A failover comes first, if there
+/// is one, and keeps the former data for an undo.
+const RELOCATE_AFTER: Duration = Duration::from_secs(20);
+/// How long the switch waits for backups in progress. One that ends later is not followed by the restore's record.
+const BACKUP_WAIT: Duration = Duration::from_secs(10);
+/// The most nodes that are tried for that. Each takes a request for each volume.
+const MAX_CANDIDATES: usize = 50;
+
+pub(super) struct Facts {
+    /// The claims and nodes, and until the switch, the tasks on the volumes' nodes.
+    pub(super) found: Found,
+    pub(super) now: Timestamp,
+}
+
+#[derive(Debug, PartialEq)]
+pub(super) enum Step {
+    /// The restore has changed, and only has to be written.
+    Record,
+    AwaitTasks,
+    /// This is its obstacle.
+    Wait(String),
+    /// Copies the backup of the volume at this position.
+    Copy(usize),
+    /// Makes `copy` on `node` the volume. If it has that name already, only the claim is missing.
+    Switch {
+        at: usize,
+        node: NodeId,
+        copy: String,
+    },
+    /// One of these nodes is to get the volumes of a lost one.
+    Relocate(Vec<NodeId>),
+}
+
+/// The copy of a volume that has this mark.
+pub(crate) fn old_copy<'a>(
+    found: &'a Found,
+    volume: &str,
+    mark: &str,
+) -> Option<(&'a Node, &'a VolumeCopy)> {
+    let all = found.nodes.iter().map(|it| &*it.node);
+    let mut all = all.flat_map(|node| node.copies.list.iter().map(move |it| (node, it)));
+    all.find(|(_, it)| it.volume == volume && it.mark == mark)
+}
+
+impl Facts {
+    fn node(&self, id: &NodeId) -> Option<&Node> {
+        self.found
+            .nodes
+            .iter()
+            .map(|it| &*it.node)
+            .find(|it| it.id == *id)
+    }
+
+    pub(super) fn is_down(&self, id: &NodeId) -> bool {
+        self.node(id)
+            .is_none_or(|it| it.status.state == NodeState::Down)
+    }
+
+    fn is_lost(&self, id: &NodeId) -> bool {
+        self.is_down(id)
+            && self
+                .node(id)
+                .is_none_or(|it| self.now.since(it.status.since) >= RELOCATE_AFTER)
+    }
+
+    fn awaited(&self, volume: &str, id: &NodeId) -> Option<Step> {
+        let host = self.node(id).map_or(id.as_str(), Node::hostname);
+        (self.is_down(id))
+            .then(|| Step::Wait(format!("volume {volume} needs {host}, which is down")))
+    }
+
+    /// The volume as `node` has last reported it.
+    fn reported(&self, node: &NodeId, volume: &str) -> Option<&VolumeCopy> {
+        self.node(node)?
+            .copies
+            .list
+            .iter()
+            .find(|it| it.name == volume)
+    }
+
+    /// The nodes of the other volumes come first, and then the standbys.
+    fn candidates(&self, restore: &StackRestore, claims: &[&Claim]) -> Vec<NodeId> {
+        let nodes = self.found.nodes.iter().map(|it| &it.node);
+        let mut nodes = Vec::from_iter(nodes.filter(|it| {
+            it.status.state == NodeState::Ready && it.spec.availability == Availability::Active
+        }));
+        nodes.sort_by_key(|node| {
+            let has_other = restore.volumes.iter().any(|it| it.to == node.id);
+            (
+                !has_other,
+                claims.iter().all(|it| it.standby_on(&node.id).is_none()),
+            )
+        });
+        Vec::from_iter(nodes.iter().take(MAX_CANDIDATES).map(|it| it.id.clone()))
+    }
+}
+
+fn fail(restore: &mut StackRestore, why: String) -> Step {
+    (restore.phase, restore.obstacle) = (RestorePhase::Failed, why);
+    Step::Record
+}
+
+fn cancel(restore: &mut StackRestore) -> Step {
+    match (restore.may_be_mixed(), restore.at) {
+        (false, _) => fail(restore, "it was cancelled before its switch".into()),
+        (true, Some(_)) => {
+            *restore = restore.undo();
+            Step::Record
+        }
+        // Neither direction may be possible, and the operator must get the services back.
+        (true, None) => fail(
+            restore,
+            "its undo was given up, so its volumes may be from different times".into(),
+        ),
+    }
+}
+
+/// Follows a volume that has moved or failed over. Returns whether it needs another copy.
+fn follow(volume: &mut RestoredVolume, claim: &Claim, is_undo: bool) -> bool {
+    let has_moved = !is_undo && claim.node != volume.from && claim.node != volume.to;
+    if has_moved {
+        (volume.from, volume.to) = (claim.node.clone(), claim.node.clone());
+    }
+    if has_moved && !volume.is_switched {
+        volume.is_copied = false;
+        if !volume.replaces.is_empty() {
+            volume.replaces = claim.mark.to_string();
+        }
+    }
+    has_moved
+}
+
+/// The step that switches a volume; `None` if it has its new data already.
+fn switch(
+    at: usize,
+    volume: &RestoredVolume,
+    claim: &Claim,
+    is_undo: bool,
+    facts: &Facts,
+) -> Option<Step> {
+    let name = &volume.name;
+    let step = |node: &NodeId, copy: &String| {
+        let switch = Step::Switch {
+            at,
+            node: node.clone(),
+            copy: copy.clone(),
+        };
+        facts.awaited(name, node).or(Some(switch))
+    };
+    if is_undo {
+        if let Some((node, copy)) = old_copy(&facts.found, name, &volume.source) {
+            let has_it = copy.name == *name && claim.mark.as_str() == volume.source;
+            if !has_it
+                && copy.name == *name
+                && node.id == claim.node
+                && claim.follows.contains(&volume.source)
+            {
+                return Some(Step::Wait(format!(
+                    "{} has not reported the switch of volume {name} yet",
+                    node.hostname()
+                )));
+            }
+            return (!has_it).then(|| step(&node.id, &copy.name))?;
+        }
+    } else if facts.reported(&volume.to, &volume.copy).is_some() {
+        return step(&volume.to, &volume.copy);
+    }
+    // A former leader may have lost the answer to the switch, or stopped between the node's rename and the claim.
+    let node = if is_undo { &claim.node } else { &volume.to };
+    let is_new = |mark: &str| mark != volume.replaces;
+    match facts.reported(node, name) {
+        Some(it)
+            if is_new(&it.mark)
+                && it.mark == claim.mark.as_str()
+                && claim.node == *node
+                && it.mark != volume.source =>
+        {
+            None
+        }
+        Some(it) if it.follows.iter().any(|it| it == claim.mark.as_str()) => step(node, name),
+        _ if is_undo => Some(Step::Wait(format!(
+            "no node reports the former data of volume {name}"
+        ))),
+        _ => step(node, &volume.copy),
+    }
+}
+
+/// Chooses the next step, and makes the changes that need none.
+pub(super) fn next(restore: &mut StackRestore, facts: &Facts) -> Step {
+    if restore.is_cancelled {
+        return cancel(restore);
+    }
+    let (is_undo, mut claims) = (restore.at.is_none(), Vec::new());
+    for volume in &restore.volumes {
+        let Some(claim) = copies::claim_of(&facts.found, &volume.name) else {
+            let why = format!("volume {} has no claim any more", volume.name);
+            return if restore.may_be_mixed() {
+                Step::Wait(why)
+            } else {
+                fail(restore, why)
+            };
+        };
+        claims.push(&**claim);
+    }
+    let mut has_moved = false;
+    for (volume, claim) in restore.volumes.iter_mut().zip(&claims) {
+        has_moved |= follow(volume, claim, is_undo);
+    }
+    if has_moved {
+        restore.phase = RestorePhase::Copying;
+        return Step::Record;
+    }
+    // Their tasks had ended before the switch began, so a lost node writes to none of them.
+    if !is_undo
+        && restore.has_begun_to_switch()
+        && restore.volumes.iter().any(|it| facts.is_lost(&it.to))
+    {
+        return Step::Relocate(facts.candidates(restore, &claims));
+    }
+    let mut volumes = restore.volumes.iter().zip(&claims).enumerate();
+    match restore.phase {
+        RestorePhase::Copying => {
+            match volumes.find(|(_, (it, _))| !it.is_copied) {
+                Some((at, (it, _))) => {
+                    return facts.awaited(&it.name, &it.to).unwrap_or(Step::Copy(at));
+                }
+                None => {
+                    // The services would be down for as long as the job runs.
+                    let mut jobs =
+                        facts.found.tasks.iter().map(|it| &it.task).filter(|it| {
+                            it.desired == DesiredState::Complete && it.holds_resources()
+                        });
+                    let uses_any = |task: &&Arc<Task>| {
+                        (task.local_volumes().iter())
+                            .any(|it| claims.iter().any(|claim| claim.volume == it.name))
+                    };
+                    if let Some(job) = jobs.find(uses_any).filter(|_| restore.stopped.is_empty()) {
+                        return Step::Wait(format!(
+                            "the job's task {} uses one of its volumes: let it end, or stop it",
+                            job.name()
+                        ));
+                    }
+                    restore.phase = RestorePhase::Stopping;
+                }
+            }
+        }
+        RestorePhase::Stopping => {
+            let is_saved = |it: &&Claim| {
+                it.backups
+                    .as_ref()
+                    .is_some_and(|it| it.run.is_some() && !it.is_checking())
+            };
+            let mut is_in_use =
+                claims.iter().any(is_saved) && facts.now.since(restore.since) < BACKUP_WAIT;
+            for (_, (volume, claim)) in volumes {
+                let mut tasks = facts.found.tasks.iter().map(|it| &it.task);
+                let user = tasks.find(|it| {
+                    it.node.as_ref() == Some(&claim.node)
+                        && it.holds_resources()
+                        && it.local_volumes().iter().any(|it| it.name == volume.name)
+                });
+                let is_unproven = user.is_some() || volume.replaces.is_empty();
+                if let Some(wait) = facts
+                    .awaited(&volume.name, &claim.node)
+                    .filter(|_| is_unproven)
+                {
+                    return wait;
+                }
+                if let Some(task) =
+                    user.filter(|it| !restore.stopped.iter().any(|own| **own == *it.service_name))
+                {
+                    return Step::Wait(format!(
+                        "task {} uses volume {}: let it end, or stop it",
+                        task.name(),
+                        volume.name
+                    ));
+                }
+                is_in_use |= user.is_some();
+            }
+            if is_in_use {
+                return Step::AwaitTasks;
+            }
+            for (volume, claim) in restore
+                .volumes
+                .iter_mut()
+                .zip(&claims)
+                .filter(|it| it.0.replaces.is_empty())
+            {
+                (volume.replaces, volume.replaced_at) = (claim.mark.to_string(), facts.now);
+            }
+            restore.phase = RestorePhase::Switching;
+        }
+        RestorePhase::Switching => match volumes.find(|(_, (it, _))| !it.is_switched) {
+            Some((at, (volume, claim))) => match switch(at, volume, claim, is_undo, facts) {
+                Some(step) => return step,
+                None => restore.volumes[at].is_switched = true,
+            },
+            None => restore.phase = RestorePhase::Succeeded,
+        },
+        RestorePhase::Succeeded | RestorePhase::Failed => {}
+    }
+    Step::Record
+}

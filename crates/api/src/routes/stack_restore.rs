@@ -1,0 +1,167 @@
+//! `/stacks/{name}/restore`: begins, shows and undoes a restore, which the leader [carries out](crate::restores).
+
+use super::{copies, stacks};
+use crate::body::{Body, json, read_json};
+use crate::convert::timestamp;
+use crate::restores::{old_copy, record};
+use crate::router::Call;
+use crate::{Api, ApiError};
+use api_types::stack_restore as sent;
+use http::{Response, StatusCode};
+use model::control::{Found, Query, Selector};
+use model::stack::{RestoredVolume, Stack, StackRestore};
+use model::volume::moves::retired_name;
+use model::{Feature, NodeState, Timestamp};
+
+/// The hexadecimal digits of a backup's full ID.
+const ID_DIGITS: usize = 64;
+
+fn conflict(text: String) -> ApiError {
+    ApiError::new(StatusCode::CONFLICT, text)
+}
+
+fn shown(restore: &StackRestore) -> Response<Body> {
+    let volume = |it: &RestoredVolume| sent::StackRestoreVolume {
+        name: it.name.clone(),
+        bytes: it.bytes,
+        total: it.total,
+        is_copied: it.is_copied,
+        is_switched: it.is_switched,
+    };
+    json(&sent::StackRestore {
+        number: restore.number,
+        at: restore.at.map(timestamp),
+        phase: restore.phase.name().into(),
+        since: timestamp(restore.since),
+        obstacle: restore.obstacle.clone(),
+        is_cancelled: restore.is_cancelled,
+        may_be_mixed: restore.may_be_mixed(),
+        warnings: restore.warnings.clone(),
+        volumes: restore.volumes.iter().map(volume).collect(),
+        stopped: restore.stopped.clone(),
+    })
+}
+
+fn last<'a>(stack: &'a Stack, name: &str) -> Result<&'a StackRestore, ApiError> {
+    (stack.restore.as_deref())
+        .ok_or_else(|| ApiError::not_found(format!("stack {name} has had no restore")))
+}
+
+/// Route `stack.inspect_restore`: Returns the open or the last restore of a stack.
+/// - Response 200 (`stack_restore::StackRestore`)
+pub(crate) async fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    Ok(shown(last(&stacks::find(&call.api, name).await?.0, name)?))
+}
+
+fn planned(
+    api: &Api,
+    stack: &Stack,
+    found: &Found,
+    request: sent::StackRestoreRequest,
+) -> Result<StackRestore, ApiError> {
+    let mut volumes = Vec::new();
+    for (name, source) in request.backups {
+        if source.len() != ID_DIGITS || !source.bytes().all(|it| it.is_ascii_hexdigit()) {
+            return Err(ApiError::bad_request("name each backup by its full ID"));
+        }
+        let claim = copies::claim_of(found, &name);
+        let claim = claim.ok_or_else(|| {
+            conflict(format!(
+                "volume {name:?} has no claim: restore it with 'starling volume backup restore'"
+            ))
+        })?;
+        // A repeated copy replaces this volume, so no other may ever have its name.
+        let copy = format!(
+            "{}{:.8}-{:.8}",
+            retired_name(&name, ""),
+            source,
+            copies::new_mark(api).as_str()
+        );
+        volumes.push(RestoredVolume::new(name, source, copy, &claim.node));
+    }
+    if volumes.is_empty() {
+        return Err(ApiError::bad_request("name at least one volume in Backups"));
+    }
+    let (number, step) = stack
+        .restore
+        .as_ref()
+        .map_or((0, 0), |it| (it.number, it.step));
+    Ok(StackRestore {
+        number: number + 1,
+        step,
+        at: Some(Timestamp(request.at.unix_nanos())),
+        volumes,
+        ..StackRestore::default()
+    })
+}
+
+fn undone(last: &StackRestore, found: &Found, force: bool) -> Result<StackRestore, ApiError> {
+    if last.is_open() {
+        // A user who repeats the command wants the undo to go on.
+        return Ok(StackRestore {
+            is_cancelled: last.at.is_some() || force,
+            ..last.clone()
+        });
+    }
+    let undo = last.undo();
+    if undo.volumes.is_empty() {
+        return Err(conflict(
+            "the last restore has changed no volume, so there is nothing to undo: 'starling volume copies' lists the data that earlier ones have replaced".into(),
+        ));
+    }
+    for RestoredVolume { name, source, .. } in &undo.volumes {
+        let why = match old_copy(found, name, source) {
+            Some((node, _)) if node.status.state == NodeState::Ready => continue,
+            Some((node, _)) => format!("is on {}, which is not ready", node.hostname()),
+            None => "no longer exists".into(),
+        };
+        return Err(conflict(format!(
+            "the former data of volume {name} {why}: see 'starling volume copies {name}', or restore a time before the last restore"
+        )));
+    }
+    Ok(undo)
+}
+
+/// Route `stack.restore`: Begins a restore of volumes from backups. The swarm stops their services, and switches all or none.
+/// - Query `undo` (`bool`): Gives the volumes the data that the last restore has replaced, and ends it if it is open. This
+///   needs no body.
+/// - Query `force` (`bool`): With `undo`, gives up an open undo. Its services start, whichever data their volumes have.
+/// - Query `dryRun` (`bool`): Only checks the request.
+/// - Body (`stack_restore::StackRestoreRequest`)
+/// - Response 200 (`stack_restore::StackRestore`)
+/// - Response 501 (`ErrorResponse`): A node runs an older version.
+pub(crate) async fn begin(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    let (api, is_dry_run) = (&call.api, call.query.boolean("dryRun")?);
+    let nodes = api.swarm.query(Query::Nodes(Selector::All)).await?.nodes;
+    if let Some(old) = nodes.iter().find(|it| !it.node.has(Feature::StackRestores)) {
+        let text = old.node.refusal_as_outdated(Feature::StackRestores.name());
+        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text));
+    }
+    if name.len() > model::validate::MAX_NAME_LEN {
+        return Err(ApiError::bad_request(
+            "that is too long for the name of a stack",
+        ));
+    }
+    let (stack, found) = (
+        stacks::find(api, name).await?.0,
+        api.swarm.query(Query::Claims).await?,
+    );
+    let mut next = match call.query.boolean("undo")? {
+        true => undone(last(&stack, name)?, &found, call.query.boolean("force")?)?,
+        false if stack.open_restore().is_some() => {
+            return Err(conflict(format!(
+                "stack {name} is being restored: wait for that with --wait, or end it with --undo"
+            )));
+        }
+        false => planned(
+            api,
+            &stack,
+            &found,
+            read_json(&call.headers, call.body).await?,
+        )?,
+    };
+    if !is_dry_run && stack.open_restore() != Some(&next) {
+        record(api, name, stack.number(), &mut next).await?;
+    }
+    Ok(shown(&next))
+}

@@ -1,0 +1,48 @@
+//! The interval of a protected stack's backups.
+
+use super::swarm::Swarm;
+use super::{has, service};
+
+#[test]
+fn minutes_are_the_default_and_a_chosen_interval_is_remembered() {
+    let (mut swarm, file) = (Swarm::with(&[]), service("db", "named:/data"));
+    let every = |swarm: &mut Swarm, flags| {
+        swarm.deploy(&file, flags).unwrap();
+        swarm
+            .label("db", "backup")
+            .split(',')
+            .next()
+            .unwrap()
+            .to_owned()
+    };
+    assert_eq!(
+        every(&mut swarm, "--protect"),
+        "every=1h",
+        "a node is older"
+    );
+    swarm.facts.swarm.has_auto_backups = true;
+    for is_news in [true, false] {
+        assert_eq!(every(&mut swarm, ""), "every=auto");
+        has(&swarm.said, "each minute");
+        assert_eq!(swarm.said.contains("Until now"), is_news);
+    }
+    let facts = &mut swarm.facts.swarm;
+    (facts.backups_every, facts.backups_stretched_by) = (900_000_000_000, "uploads".into());
+    every(&mut swarm, "");
+    has(
+        &swarm.said,
+        "every 15m0s for now, because minutes would upload",
+    );
+    for (flags, expected) in [
+        ("--backup-every=5m", "every=5m"),
+        ("", "every=5m"),
+        ("--backup-every=auto", "every=auto"),
+        ("--protect=rounds", "every=1h"),
+    ] {
+        assert_eq!(every(&mut swarm, flags), expected, "{flags}");
+    }
+    let own =
+        "db: {image: i, volumes: ['named:/data'], deploy: {labels: {starling.backup: every=6h}}}";
+    swarm.deploy(own, "--backup-every=5m").unwrap();
+    assert_eq!(swarm.label("db", "backup"), "every=6h");
+}

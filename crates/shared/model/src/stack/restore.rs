@@ -1,0 +1,151 @@
+//! A restore of a stack's volumes, which the swarm carries out.
+//!
+//! It first copies each backup beside its volume, while the services run. Then it stops them, gives each copy its volume's
+//! name, and starts them again. They start only when all volumes or none are switched, since the leader stops and starts
+//! them in the same proposal that records the phase. The replaced data stays as old copies, to which an undo switches back.
+
+use crate::{NodeId, Timestamp};
+
+/// The most volumes of one restore. Each step writes all of them to the log.
+pub const MAX_RESTORED_VOLUMES: usize = 500;
+
+/// The open or the last restore of a stack.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StackRestore {
+    /// From 1. An undo is a restore of its own.
+    pub number: u64,
+    /// Counts the writes of all restores of the stack. A write must have the next value, so a former leader changes nothing.
+    pub step: u64,
+    /// The time to which it goes back; absent in an undo.
+    pub at: Option<Timestamp>,
+    /// How far it has come.
+    pub phase: RestorePhase,
+    /// When it entered that phase. Written by the leader.
+    pub since: Timestamp,
+    /// Why it waits, or why it has failed.
+    pub obstacle: String,
+    /// Whether a user has asked to undo it before its end.
+    pub is_cancelled: bool,
+    /// Whether its volumes may have been from different times when it began, as in the undo of an open restore.
+    pub began_mixed: bool,
+    /// What the operator must know about its switches, such as the backups that are held.
+    pub warnings: Vec<String>,
+    /// Its volumes.
+    pub volumes: Vec<RestoredVolume>,
+    /// The services that it has stopped, by name. Written by the leader.
+    pub stopped: Vec<String>,
+}
+
+/// A volume of a restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoredVolume {
+    /// The name of its claim.
+    pub name: String,
+    /// The full ID of the backup that it gets. In an undo, this is the mark of the old copy that it gets.
+    pub source: String,
+    /// In an undo, the time until which that copy was the volume. It tells which backups the copy continues.
+    pub source_until: Timestamp,
+    /// The node of its claim when the restore last looked.
+    pub from: NodeId,
+    /// The node that gets the backup. It differs from `from` only if that was lost during the switch.
+    pub to: NodeId,
+    /// The name of the retired volume that has the backup until the switch.
+    pub copy: String,
+    /// The bytes that are in that copy, of `total`.
+    pub bytes: u64,
+    /// The size of the backup; 0 until it is known.
+    pub total: u64,
+    /// Whether the copy is complete.
+    pub is_copied: bool,
+    /// The mark of the data that it replaces; empty until the switch begins.
+    pub replaces: String,
+    /// When the switch began.
+    pub replaced_at: Timestamp,
+    /// Whether the volume has its new data.
+    pub is_switched: bool,
+}
+
+/// How far a restore has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RestorePhase {
+    /// The backups are copied to the volumes' nodes.
+    #[default]
+    Copying,
+    /// The services are stopped, and their tasks end.
+    Stopping,
+    /// The copies take the places of the volumes.
+    Switching,
+    /// All volumes are switched, and the services are started.
+    Succeeded,
+    /// It has ended otherwise, and the services are started.
+    Failed,
+}
+
+impl RestoredVolume {
+    /// One on `node`, of which nothing is done yet.
+    pub fn new(name: String, source: String, copy: String, node: &NodeId) -> RestoredVolume {
+        RestoredVolume {
+            name,
+            source,
+            source_until: Timestamp::default(),
+            replaced_at: Timestamp::default(),
+            from: node.clone(),
+            to: node.clone(),
+            copy,
+            bytes: 0,
+            total: 0,
+            is_copied: false,
+            replaces: String::new(),
+            is_switched: false,
+        }
+    }
+}
+
+impl RestorePhase {
+    /// The name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Copying => "copying",
+            Self::Stopping => "stopping",
+            Self::Switching => "switching",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+impl StackRestore {
+    /// Whether it has yet to end.
+    pub fn is_open(&self) -> bool {
+        !matches!(self.phase, RestorePhase::Succeeded | RestorePhase::Failed)
+    }
+
+    /// Whether a volume may have been switched.
+    pub fn has_begun_to_switch(&self) -> bool {
+        self.volumes.iter().any(|it| !it.replaces.is_empty())
+    }
+
+    /// Whether some volumes may have their new data, and others not. After its end, only if it has failed.
+    pub fn may_be_mixed(&self) -> bool {
+        self.phase != RestorePhase::Succeeded && (self.began_mixed || self.has_begun_to_switch())
+    }
+
+    /// The restore that gives the volumes the data which this one replaces.
+    #[must_use]
+    pub fn undo(&self) -> StackRestore {
+        let replaced = self.volumes.iter().filter(|it| !it.replaces.is_empty());
+        let back = replaced.map(|it| RestoredVolume {
+            is_copied: true,
+            source_until: it.replaced_at,
+            ..RestoredVolume::new(it.name.clone(), it.replaces.clone(), String::new(), &it.to)
+        });
+        StackRestore {
+            number: self.number + 1,
+            step: self.step,
+            phase: RestorePhase::Stopping,
+            began_mixed: self.may_be_mixed(),
+            volumes: back.collect(),
+            ..StackRestore::default()
+        }
+    }
+}

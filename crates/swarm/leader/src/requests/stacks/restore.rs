@@ -1,0 +1,139 @@
+//! Records the steps of a [restore](StackRestore), and stops and starts its services in the same proposals.
+
+use super::change;
+use crate::requests::services::with_host_name;
+use crate::requests::{
+    Rejected, RequestContext, ensure_managers_have, in_sequence, invalid, precondition,
+};
+use model::service::RevisionCause;
+use model::stack::{MAX_RESTORED_VOLUMES, RestorePhase, Stack, StackRestore, StackStep};
+use model::{Change, Feature, Mode, Service, ServiceSpec};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::{MAX_EMPTY_SLOTS, Store};
+
+pub(super) fn in_progress(stack: &str) -> String {
+    format!(
+        "stack {stack} is being restored: wait for that with 'starling stack restore --wait {stack}', or end it with 'starling stack restore --undo {stack}'"
+    )
+}
+
+/// Refuses to start a service on volumes of which a restore may have switched only some.
+pub(in crate::requests) fn ensure_stays_stopped(
+    view: &Store,
+    spec: &ServiceSpec,
+) -> Result<(), Rejected> {
+    let has_stopped = |it: &&Arc<Stack>| {
+        it.open_restore()
+            .is_some_and(|it| it.stopped.contains(&spec.name))
+    };
+    match view
+        .stacks()
+        .filter(|_| spec.replicas() > 0)
+        .find(has_stopped)
+    {
+        Some(stack) => precondition(in_progress(&stack.name)),
+        None => Ok(()),
+    }
+}
+
+fn with_replicas(view: &Store, service: &Service, replicas: u64, stopped: Option<u64>) -> Change {
+    let spec = ServiceSpec {
+        mode: Mode::Replicated {
+            replicas: Some(replicas),
+        },
+        stopped,
+        ..ServiceSpec::clone(&service.spec)
+    };
+    Change::UpdateService {
+        id: service.id.clone(),
+        if_version: service.meta.version,
+        spec: with_host_name(view, service, Arc::new(spec)),
+        cause: RevisionCause::Update,
+        status: None,
+    }
+}
+
+/// Stops the services of any stack that mount a volume. A job is left alone, because a start would run it again.
+fn stop(view: &Store, restore: &mut StackRestore) -> Vec<Change> {
+    let volumes = BTreeSet::from_iter(restore.volumes.iter().map(|it| &it.name));
+    let mut changes = Vec::new();
+    for service in view
+        .services()
+        .filter(|it| matches!(it.spec.mode, Mode::Replicated { .. }))
+    {
+        let replicas = service.spec.replicas();
+        let mounts = |slot| {
+            (view.volumes_of_slot(&service.id, slot).iter()).any(|it| volumes.contains(&it.name))
+        };
+        if (1..=replicas.min(MAX_EMPTY_SLOTS)).any(mounts) {
+            changes.push(with_replicas(view, service, 0, Some(replicas)));
+            restore.stopped.push(service.spec.name.clone());
+        }
+    }
+    restore.stopped.sort();
+    restore.stopped.dedup();
+    changes
+}
+
+fn start(view: &Store, restore: &StackRestore) -> Vec<Change> {
+    let services = restore
+        .stopped
+        .iter()
+        .filter_map(|it| view.service_by_name(it));
+    Vec::from_iter(services.filter_map(|it| Some(with_replicas(view, it, it.spec.stopped?, None))))
+}
+
+pub(super) fn write(
+    context: &RequestContext<'_>,
+    stack: &Stack,
+    mut next: StackRestore,
+) -> Result<Vec<Change>, Rejected> {
+    let (view, name, open) = (context.view, &stack.name, stack.open_restore());
+    ensure_managers_have(view, Feature::StackRestores)?;
+    if next.volumes.len() > MAX_RESTORED_VOLUMES {
+        return invalid(format!(
+            "a restore may have {MAX_RESTORED_VOLUMES} volumes: name fewer"
+        ));
+    }
+    let is_new = open.is_none_or(|it| it.number != next.number);
+    if open.is_some_and(|it| is_new && !it.is_cancelled) {
+        return precondition(in_progress(name));
+    }
+    // A user's undo must not lose the race against the restore's own steps.
+    if let Some(open) = open.filter(|_| !is_new && next.is_cancelled && next.is_open()) {
+        next = StackRestore {
+            is_cancelled: true,
+            step: open.step + 1,
+            ..open.clone()
+        };
+    }
+    in_sequence(
+        stack.restore.as_ref().map_or(0, |it| it.step) + 1,
+        next.step,
+    )?;
+    if open.is_none() {
+        if stack.open().is_some_and(|it| it.timeout.is_some()) {
+            return precondition(format!(
+                "stack {name} has an atomic deploy that may still return: wait for its end, or run 'starling stack rollback {name}'"
+            ));
+        }
+        let shares = |other: &&Arc<Stack>| {
+            let mut theirs = other.open_restore().into_iter().flat_map(|it| &it.volumes);
+            theirs.any(|it| next.volumes.iter().any(|own| own.name == it.name))
+        };
+        if let Some(other) = view.stacks().find(shares) {
+            return precondition(in_progress(&other.name));
+        }
+    }
+    next.stopped = open.map(|it| it.stopped.clone()).unwrap_or_default();
+    next.since =
+        (open.filter(|it| !is_new && it.phase == next.phase)).map_or(context.now, |it| it.since);
+    let mut changes = match next.phase {
+        RestorePhase::Copying => Vec::new(),
+        RestorePhase::Stopping | RestorePhase::Switching => stop(view, &mut next),
+        RestorePhase::Succeeded | RestorePhase::Failed => start(view, &next),
+    };
+    changes.push(change(stack, StackStep::Restore(Box::new(next))));
+    Ok(changes)
+}

@@ -1,0 +1,125 @@
+//! What spares a frequent backup the [`refresh`](super::refresh), and an idle volume its backup. Both only list the repository.
+
+use super::blocks::{has_content, unreadable};
+use super::catalog::{Catalog, Evidence};
+use super::refresh::{FEW_BLOCKS, each_file, seconds, timestamp};
+use crate::child::session::Session;
+use crate::child::{damage, hour_of, open, snapshots};
+use crate::{Error, Refreshed, Result, Shortcut};
+use std::fs::File;
+use std::path::Path;
+use std::time::SystemTime;
+use volume_fs::Server;
+use volume_fs::changes::{BLOCK, catalog_of, due_blocks};
+
+/// The folders that the backup after a shortcut does not list again. Only backups and prunes change what it needs of
+/// them, and it notices a prune by the indexes.
+pub(super) const KNOWN_FOLDERS: [&str; 4] = ["snapshots", "held", "restores", damage::FOLDER];
+
+fn is_compared_in_this_hour(catalog: &Catalog) -> bool {
+    hour_of(timestamp(catalog.compared_at)) == hour_of(timestamp(SystemTime::now()))
+}
+
+/// Whether the next backup has to refresh the catalog, however little has changed.
+pub(super) fn is_refresh_due(catalog: &Catalog) -> bool {
+    !is_compared_in_this_hour(catalog)
+        || !catalog.evidence.as_ref().is_some_and(Evidence::is_recent)
+}
+
+/// Lists the repository. Returns its files if it has all that the catalog needs.
+fn list_if_whole(session: &Session, catalog: &Catalog) -> Result<Option<Vec<(String, u64)>>> {
+    let Some(evidence) = catalog.evidence.as_ref().filter(|it| it.is_recent()) else {
+        return Ok(None);
+    };
+    let files = session.list_at_once()?;
+    let is_whole = !session.list("config")?.is_empty()
+        && !session.ids("keys")?.is_empty()
+        && evidence.holds(session, &Evidence::take(session, None)?)?;
+    if !is_whole {
+        session.assume(&[], Vec::new());
+    }
+    Ok(is_whole.then_some(files))
+}
+
+/// Returns the catalog as the baseline if that leaves little for the snapshot to copy, and the repository has all of it.
+pub(super) fn take(
+    session: &Session,
+    server: &Server,
+    live: &Path,
+    catalog: &Catalog,
+) -> Result<Option<Refreshed>> {
+    let changes = server.changes(Some(catalog.mark)).ok();
+    let Some(changes) = changes.filter(|it| !catalog.hides_change(&it.touched)) else {
+        return Ok(None);
+    };
+    let (Some(written), baseline) = (&changes.files, catalog.baseline()) else {
+        return Ok(None);
+    };
+    let enters = |inode| changes.touched.contains(&inode) || !baseline.directories.contains(&inode);
+    let (mut bytes, mut resized) = (0_u64, Vec::new());
+    let counted = each_file(session, live, &enters, |_, size, inode| {
+        for blocks in baseline.lacks(inode, written).ranges() {
+            let [start, end] =
+                [blocks.start, blocks.end].map(|it| it.saturating_mul(BLOCK).min(size));
+            bytes = bytes.saturating_add(end - start);
+        }
+        resized.extend(
+            catalog
+                .files
+                .get(&inode)
+                .filter(|it| it.size != size)
+                .map(|_| inode),
+        );
+        Ok(())
+    });
+    counted.map_err(unreadable)??;
+    // Only a refresh recovers from a write that has bypassed the server.
+    let written = server
+        .changes(Some(catalog.mark))
+        .ok()
+        .and_then(|it| it.files);
+    let is_tracked = written.is_some_and(|it| resized.iter().all(|inode| it.contains_key(inode)));
+    if bytes > FEW_BLOCKS * BLOCK || !is_tracked {
+        return Ok(None);
+    }
+    let Some(mut files) = list_if_whole(session, catalog)? else {
+        return Ok(None);
+    };
+    files.retain(|(file, _)| KNOWN_FOLDERS.iter().any(|it| file.starts_with(it)));
+    Ok(Some(Refreshed {
+        baseline: Some(baseline),
+        shortcut: Some(Shortcut {
+            mark: changes.mark,
+            files,
+        }),
+        ..Refreshed::default()
+    }))
+}
+
+/// See [`crate::confirm`].
+pub(in crate::child) fn confirm(session: &Session, live: &Path, id: &str) -> Result<()> {
+    let differs = || Error::other("the repository or the volume differs from the last backup");
+    let catalog = Catalog::read(live).ok_or_else(differs)?;
+    if list_if_whole(session, &catalog)?.is_none()
+        || !session.ids("snapshots")?.iter().any(|it| it == id)
+    {
+        return Err(differs());
+    }
+    if is_compared_in_this_hour(&catalog) {
+        return Ok(());
+    }
+    let (from, to) = (catalog.compared_at, SystemTime::now());
+    open::check_key(session)?;
+    snapshots::get(session, id)?;
+    let packs = Evidence::take(session, None)?.packs.into_iter().collect();
+    damage::read_back(session, packs, timestamp(from), timestamp(to), false);
+    isolation::lock(&session.noted).take().map_or(Ok(()), Err)?;
+    let compared = each_file(session, live, &|_| true, |file, size, inode| {
+        let content = catalog.files.get(&inode).filter(|it| it.size == size);
+        let due = due_blocks(inode, size, &(seconds(from)..seconds(to)));
+        let is_same = has_content(file, content.ok_or_else(differs)?, &due).map_err(unreadable)?;
+        is_same.then_some(()).ok_or_else(differs)
+    });
+    compared.map_err(unreadable)??;
+    (File::open(catalog_of(live)).and_then(|it| it.set_modified(to))).map_err(Error::other)
+}
