@@ -1,5 +1,5 @@
 # Makes as many backups of a volume of 200 MB as a day has minutes, each after one small write. Then it counts the requests to
-# the bucket for what runs each minute, each hour, and on demand.
+# the bucket for what runs each minute, each hour, and on demand. From the last backup on, each request takes 20 ms.
 
 need busybox curl python3
 count=${1:-1440}
@@ -10,7 +10,7 @@ nsenter -t "$daemon" -n python3 scripts/lib/counting-s3.py &
 bucket=$!
 stop_bucket() { kill "$bucket"; }
 at_exit stop_bucket
-counts() { nsenter -t "$daemon" -n curl -sS --noproxy '*' --retry 9 --retry-connrefused http://127.0.0.1:9000/counts; }
+counts() { nsenter -t "$daemon" -n curl -sS --noproxy '*' --retry 9 --retry-connrefused "http://127.0.0.1:9000/counts${1:-}"; }
 counted() { # STEP COMMAND...
     counts >/dev/null
     step=$1 start=$(date +%s%3N)
@@ -42,12 +42,15 @@ head -c 200000000 /dev/urandom >"$mountpoint/file"
 counted "first backup" back_up
 counted "second backup" back_up
 for _ in $(seq 3 $((count - 1))); do back_up >"$scratch/output" 2>&1 || die "$(tail "$scratch/output")"; done
+counts '?delay=20' >/dev/null
 counted "backup $count" back_up
+touch -d '1 hour ago' "$host/data/volumes/data/catalog"
+counted "the first of an hour" back_up
 counted ls starling volume backup ls -q data
-oldest=$(head -n $((count / 24)) "$scratch/output")
+oldest=$(head -n $((count / 3)) "$scratch/output")
 counted check starling volume backup check data
 # shellcheck disable=SC2086 # words on purpose
-counted "pruning an hour's backups" starling volume backup rm data $oldest
+counted "pruning a third" starling volume backup rm data $oldest
 counted "the backup after that" back_up
 counted "the next" back_up
 starling volume backup create data >/dev/null 2>&1

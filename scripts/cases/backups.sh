@@ -1,11 +1,12 @@
 # Measures a volume's first backup, its second after 100 writes of 4 KiB, and its restore, beside restic on the same files.
 # The arguments default to 1000 MB and 20000 small files; /var/tmp needs five times the size. Starling's times include its
 # snapshot, and it reads all files that are younger than 5 minutes again: STARLING_SETTLE=310 waits that many seconds first.
+# Last, the writes are tracked, and it measures the CPU time of a backup after one line is appended to a small file.
 
 for size; do
     case $size in '' | *[!0-9]*) die "'$size' is not a number" ;; esac
 done
-need python3 restic
+need busybox python3 restic
 make_scratch
 start_host
 export RESTIC_REPOSITORY="$scratch/restic" RESTIC_PASSWORD_FILE="$scratch/passphrase" RESTIC_CACHE_DIR="$scratch/cache"
@@ -53,3 +54,20 @@ measure restore starling volume backup restore data --as restored
 diff -r "$volume" "$host/data/volumes/restored/_data"
 starling volume rm restored >/dev/null
 measure restore restic restore latest --target "$scratch/restored"
+
+tar -C / -ch bin/busybox | starling import - busybox >/dev/null
+starling run -d --init --name db -l starling.backup=track=writes -v data:/data busybox busybox sleep 100000 >/dev/null
+starling volume backup create data >/dev/null 2>&1
+daemon=$(pgrep -of "^[^ ]* daemon --data-root $host/data")
+milliseconds() { awk -v ticks="$(getconf CLK_TCK)" '{ print ($14 + $15 + $16 + $17) * 1000 / ticks }' "/proc/$1/stat"; }
+cpu_of() { # PID PROGRAM ARGUMENT...
+    pid=$1 before=$(milliseconds "$1")
+    shift
+    "$@" >"$scratch/output" 2>&1 || die "'$*' failed: $(tail "$scratch/output")"
+    printf '%-14s %-9s %7d ms of CPU time\n' "one write" "$1" $(($(milliseconds "$pid") - before))
+}
+for _ in 1 2 3; do
+    starling exec db busybox sh -c 'echo line >>/data/0/0'
+    cpu_of "$daemon" starling volume backup create data
+    cpu_of $$ restic backup "$volume"
+done

@@ -1,12 +1,17 @@
-"""An S3 server in memory, on port 9000 of the loopback device. `GET /counts` returns what it has served since the last such request."""
+"""An S3 server in memory, on port 9000 of the loopback device. `GET /counts` returns what it has served since the last such request.
+
+`GET /counts?delay=MILLISECONDS` also delays each later answer.
+"""
 
 import collections
 import http.server
+import time
 import urllib.parse
 
 PAGE = 1000
 files = {}
 counts = collections.Counter()
+settings = {}
 
 
 def page(prefix, after, delimiter):
@@ -30,6 +35,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
     def answer(self, kind, status, body=b""):
         counts.update({kind: 1, "bytes down": len(body)} if kind else {})
+        time.sleep(int(settings.get("delay", 0)) / 1000)
         self.send_response(status)
         self.send_header("Content-Length", len(body))
         self.end_headers()
@@ -49,6 +55,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if key == "/counts":
             text = ", ".join(f"{count} {kind}" for kind, count in sorted(counts.items()))
             counts.clear()
+            settings.update(query)
             self.answer(None, 200, text.encode())
         elif "list-type" in query:
             self.answer("LIST", 200, page(query.get("prefix", ""), query.get("continuation-token", ""), "delimiter" in query))
