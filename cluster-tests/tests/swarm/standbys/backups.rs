@@ -16,7 +16,7 @@ fn a_failover_holds_the_backup_with_the_writes_that_it_has_lost() -> Result<()> 
     swarm.create(
         "db",
         &format!("--mount src=data,dst=/data {labels} {IMAGE}"),
-        "touch /data/rows; exec sleep 1d",
+        "echo first >/data/rows; exec sleep 1d",
     )?;
     let (primary, _) = swarm.copied("data", 1)?;
     let back_up = || {
@@ -33,6 +33,9 @@ fn a_failover_holds_the_backup_with_the_writes_that_it_has_lost() -> Result<()> 
     primary.crash()?;
     eventually("the standby takes over", DEADLINE, || {
         swarm.cli("volume failover --force data")
+    })?;
+    eventually("the service runs", DEADLINE, || {
+        says(manager, "starling service exec db cat /data/rows", "first")
     })?;
     for _ in 0..2 {
         back_up()?;

@@ -59,7 +59,8 @@ const GOES_BACK: &str =
 const NO_SOURCE: &str =
     "An old copy has no source to be repaired from, and a move's temporary copy is never idle.";
 const FORCED: &str = "`volume backup restore --force` replaces the files, as its help says; `volume use` keeps them.";
-const NO_BACKUP: &str = "A move, a failover and a reboot pass over no backup.";
+const NO_BACKUP: &str =
+    "A move and a reboot pass over no backup, nor does a failover that loses no write.";
 const IS_THE_VOLUME: &str =
     "What a move or a restore writes is the volume itself, which may fill a disk as its tasks may.";
 const PLANNED: &str = "Only a failover begins by itself.";

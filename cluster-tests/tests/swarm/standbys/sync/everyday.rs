@@ -30,7 +30,7 @@ fn a_restored_path_and_the_writes_of_a_one_off_task_survive_the_host() -> Result
         "symlinks are not followed",
     )?;
     refuses(m1, &format!("{restore} up"), "--force")?;
-    refuses(m1, &format!("{restore} down"), "has no down")?;
+    refuses(m1, &format!("{restore} down"), "up to that time has down")?;
     says(m1, &format!("{restore} up --force"), "is now up.replaced-")?;
     sh(m1, &format!("{inside} 'rm /data/up/b'; {restore} up/b"))?;
     let part = "starling service create -q --name part --mount src=data,dst=/up,volume-subpath=up,ro --stop-signal KILL --update-monitor 1ms --no-resolve-image";
