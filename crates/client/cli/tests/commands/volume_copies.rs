@@ -215,7 +215,7 @@ fn a_claim_that_is_elsewhere_fails_the_command() {
 }
 
 #[test]
-fn a_stacks_restore_that_fails_halfway_puts_the_present_data_back() {
+fn a_restore_by_the_client_that_fails_halfway_puts_the_present_data_back() {
     let daemon = swarm("restore-halfway", |request| {
         let backup = value!({"ID": "4f2a91c300", "Time": "2020-01-02T00:00:00Z"});
         let both = |make: &dyn Fn(&str) -> Value| value!([make("data"), make("more")]);
@@ -230,6 +230,7 @@ fn a_stacks_restore_that_fails_halfway_puts_the_present_data_back() {
             "/services" if request.path.contains("namespace") => {
                 value!([{"ID": "s1", "Spec": {"Name": "db", "TaskTemplate": {"ContainerSpec": {"Mounts": mounts}}}}])
             }
+            "/stacks/shop/restore" => return Some(error(501, "a node runs 0.6.0")),
             "/volumes/more/reinstate" if request.path.contains("dryRun") => value!({}),
             "/volumes/more/reinstate" => return Some(error(409, "no luck")),
             "/volume-backups/more/list" => value!([backup]),
