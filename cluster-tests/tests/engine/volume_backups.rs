@@ -1,6 +1,7 @@
 //! Backups of volumes on a host without a swarm.
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::registries::sh;
 use cluster_tests::hosts::{Cluster, Host, IMAGE, eventually};
 use test_support::DEADLINE;
 
@@ -174,5 +175,27 @@ fn a_restore_test_that_is_canceled_or_loses_its_daemon_leaves_nothing_behind() -
     back_up(0)?;
     ensure!(before.is_string() && restored()? == before);
     assert_eq!(host.cli_words("volume backup cat data seconds", &[])?, "0");
+    Ok(())
+}
+
+#[test]
+fn a_first_backup_that_cannot_be_read_back_does_not_count() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let sh = |script: &str| sh(cluster.host("m1"), &format!("exec 2>&1; {script}"));
+    let fill = format!("starling run --rm -v data:/data {IMAGE} sh -c 'seq 100000 >/data/rows'");
+    sh(&format!(
+        "mkdir backups; echo correct horse battery | starling backup set $PWD/backups --passphrase-file -
+        {fill}; starling volume backup create data; starling volume rm data"
+    ))?;
+    // The next volume's backup refers to the same blocks, so it is stored without an error.
+    let said = sh(&format!(
+        "shred -n 1 -x $(ls -S backups/data/data/*/* | head -n 1)
+        {fill}; ! starling volume backup create data"
+    ))?;
+    ensure!(said.contains("cannot be restored"), "{said}");
+    let state = &cluster.host("m1").api().get("/volume-backups")?["Volumes"][0]["Backups"];
+    ensure!(state["LastGood"].is_null(), "{state}");
+    let warnings = warnings(cluster.host("m1"))?;
+    ensure!(warnings.contains("cannot be restored"), "{warnings}");
     Ok(())
 }

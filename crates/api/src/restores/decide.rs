@@ -311,3 +311,6 @@ pub(super) fn next(restore: &mut StackRestore, facts: &Facts) -> Step {
     }
     Step::Record
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,109 @@
+use super::*;
+use model::control::FoundNode;
+use model::{ClaimState, Meta, NodeSpec, NodeStatus, Role};
+
+fn node(id: &str, state: NodeState, copies: &[(&str, &str)]) -> Node {
+    let copy = |(name, mark): &(&str, &str)| VolumeCopy {
+        name: (*name).into(),
+        volume: "data".into(),
+        mark: (*mark).into(),
+        ..VolumeCopy::default()
+    };
+    let mut node = Node {
+        id: id.into(),
+        meta: Meta::default(),
+        spec: NodeSpec::default(),
+        role: Role::Worker,
+        description: None,
+        status: NodeStatus {
+            state,
+            ..NodeStatus::default()
+        },
+        certificate: None,
+        manager: None,
+        copies: Default::default(),
+    };
+    node.copies.list = copies.iter().map(copy).collect();
+    node
+}
+
+/// The first node has the claim on `data`, with this mark.
+fn facts(nodes: Vec<Node>, mark: &str) -> Facts {
+    let claim = Claim::with_mark("data".into(), mark.into(), "db", &nodes[0], ClaimState::New);
+    let found = |node| FoundNode {
+        node: Arc::new(node),
+        leader: false,
+        reachable: true,
+    };
+    Facts {
+        found: Found {
+            claims: vec![Arc::new(claim)],
+            nodes: nodes.into_iter().map(found).collect(),
+            ..Found::default()
+        },
+        now: Timestamp::default() + RELOCATE_AFTER,
+    }
+}
+
+/// A restore of `data` on `a`, which has copied its backup. From the switch on, it replaces the mark `old`.
+fn restore(phase: RestorePhase) -> StackRestore {
+    let mut volume = RestoredVolume::new("data".into(), "id".into(), "copy".into(), &"a".into());
+    volume.is_copied = true;
+    if phase == RestorePhase::Switching {
+        volume.replaces = "old".into();
+    }
+    StackRestore {
+        at: Some(Timestamp(1)),
+        phase,
+        volumes: vec![volume],
+        ..StackRestore::default()
+    }
+}
+
+#[test]
+fn a_switch_whose_answer_was_lost_is_not_repeated() {
+    let mut open = restore(RestorePhase::Switching);
+    let before = [("data", "old"), ("copy", "")];
+    let before = facts(vec![node("a", NodeState::Ready, &before)], "old");
+    assert!(matches!(next(&mut open, &before), Step::Switch { copy, .. } if copy == "copy"));
+    let after = facts(vec![node("a", NodeState::Ready, &[("data", "new")])], "new");
+    assert_eq!(next(&mut open, &after), Step::Record);
+    assert!(open.volumes[0].is_switched && open.is_open());
+    next(&mut open, &after);
+    assert_eq!(open.phase, RestorePhase::Succeeded);
+}
+
+#[test]
+fn a_lost_node_is_given_up_only_once_its_tasks_are_known_to_have_ended() {
+    let nodes = [("a", NodeState::Down), ("b", NodeState::Ready)];
+    let facts = facts(nodes.map(|(id, it)| node(id, it, &[])).into(), "old");
+    let stopping = next(&mut restore(RestorePhase::Stopping), &facts);
+    assert!(matches!(stopping, Step::Wait(_)), "{stopping:?}");
+    let switching = next(&mut restore(RestorePhase::Switching), &facts);
+    assert_eq!(switching, Step::Relocate(vec!["b".into()]));
+}
+
+#[test]
+fn a_volume_that_has_failed_over_is_copied_again() {
+    let mut open = restore(RestorePhase::Switching);
+    let facts = facts(vec![node("b", NodeState::Ready, &[])], "taken");
+    assert_eq!(next(&mut open, &facts), Step::Record);
+    assert_eq!(next(&mut open, &facts), Step::Copy(0));
+    let volume = &open.volumes[0];
+    assert_eq!((volume.to.as_str(), &*volume.replaces), ("b", "taken"));
+}
+
+#[test]
+fn a_cancelled_restore_goes_back_if_it_may_have_switched() {
+    let facts = facts(vec![node("a", NodeState::Ready, &[])], "old");
+    let cancelled = |phase| {
+        let mut open = restore(phase);
+        open.is_cancelled = true;
+        next(&mut open, &facts);
+        open
+    };
+    let early = cancelled(RestorePhase::Stopping);
+    assert!(early.phase == RestorePhase::Failed && !early.may_be_mixed());
+    let late = cancelled(RestorePhase::Switching);
+    assert!(late.is_open() && late.at.is_none() && late.volumes[0].source == "old");
+}
