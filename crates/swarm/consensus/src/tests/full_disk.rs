@@ -18,11 +18,11 @@ impl Drop for Mounted {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_stops_the_member_and_loses_nothing() {
+/// Starts a group of one on a small disk.
+async fn start_on_small_disk() -> Option<(Cluster, usize, Mounted)> {
     if !nix::unistd::geteuid().is_root() {
         test_support::not_checked("root", "needs root to mount a tmpfs");
-        return;
+        return None;
     }
     let mut cluster = Cluster::with_config(|config| config.segment_bytes = 64 << 10);
     let at = cluster.prepare(1, "node1");
@@ -43,6 +43,55 @@ async fn a_full_disk_stops_the_member_and_loses_nothing() {
         .initialize()
         .await
         .expect("initializes");
+    Some((cluster, at, mounted))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_continues_in_its_reserve_each_time_that_the_disk_is_full() {
+    let Some((mut cluster, at, mounted)) = start_on_small_disk().await else {
+        return;
+    };
+    let (filler, reserve) = (mounted.0.join("filler"), mounted.0.join("log-reserve"));
+    let has_reserve = || std::fs::metadata(&reserve).is_ok_and(|it| it.len() > 0);
+    let mut acknowledged = 0;
+    for restarts in [false, true] {
+        eventually_some("a reserve", async || has_reserve().then_some(())).await;
+        std::fs::write(&filler, vec![1; 4 << 20]).expect_err("the disk is full");
+        if restarts {
+            cluster.nodes[at].shutdown().await;
+            cluster.start(at).await;
+            cluster.leader().await;
+        }
+        // These entries need more than two ordinary segments.
+        let mut left = 15;
+        while left > 0 {
+            let written = cluster.nodes[at].raft().propose(vec![1; 10_000]).await;
+            written.expect("the log has room");
+            acknowledged += 1;
+            left -= usize::from(!has_reserve());
+        }
+        std::fs::remove_file(&filler).expect("removes");
+        resize(&mounted.0, "size=2m");
+    }
+    cluster.nodes[at].kill();
+    cluster.start(at).await;
+    cluster.leader().await;
+    let barrier = cluster.nodes[at].raft().read_barrier().await;
+    barrier.expect("reads");
+    assert_eq!(cluster.nodes[at].machine().entries().len(), acknowledged);
+    cluster.nodes[at].shutdown().await;
+}
+
+fn resize(dir: &std::path::Path, size: &str) {
+    let (source, kind) = (Some("consensus-test"), Some("tmpfs"));
+    mount(source, dir, kind, MsFlags::MS_REMOUNT, Some(size)).expect("remounts");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_disk_stops_the_member_and_loses_nothing() {
+    let Some((mut cluster, at, mounted)) = start_on_small_disk().await else {
+        return;
+    };
     let mut acknowledged = 0;
     let error = loop {
         match cluster.nodes[at].raft().propose(vec![1; 10_000]).await {
@@ -67,15 +116,7 @@ async fn a_full_disk_stops_the_member_and_loses_nothing() {
     cluster.nodes[at].kill();
 
     // With free space again, every acknowledged entry is found.
-    let bigger = Some("size=4m,mode=0700");
-    mount(
-        Some("consensus-test"),
-        &dir,
-        Some("tmpfs"),
-        MsFlags::MS_REMOUNT,
-        bigger,
-    )
-    .expect("remounts");
+    resize(&mounted.0, "size=4m");
     cluster.start(at).await;
     cluster.leader().await;
     cluster.nodes[at]

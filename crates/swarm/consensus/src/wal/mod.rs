@@ -7,6 +7,7 @@ mod latency;
 mod memory;
 mod record;
 mod recover;
+mod reserve;
 pub(crate) mod segment;
 mod writer;
 
@@ -94,6 +95,7 @@ impl Wal {
             sync: options.sync,
             failure: Arc::clone(&failure),
             spare: writer::Spare::default(),
+            reserve: reserve::Reserve::open(dir, options.segment_bytes),
             lock: options.lock,
             latency: latency.clone(),
         };

@@ -100,7 +100,7 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// Turns the spare into segment `header.sequence`. The header is synced before the rename.
+    /// Turns the spare into segment `header.sequence`.
     pub(crate) fn create(
         dir: &Path,
         header: pb::SegmentHeader,
@@ -112,7 +112,17 @@ impl Segment {
         if !ready {
             prepare(dir, bytes)?;
         }
-        let file = OpenOptions::new().read(true).write(true).open(&spare)?;
+        Self::create_from(&spare, dir, header, seal)
+    }
+
+    /// Turns an allocated file of zeros into segment `header.sequence`. The header is synced before the rename.
+    pub(crate) fn create_from(
+        spare: &Path,
+        dir: &Path,
+        header: pb::SegmentHeader,
+        seal: &Seal,
+    ) -> io::Result<Self> {
+        let file = OpenOptions::new().read(true).write(true).open(spare)?;
         let (sequence, seed) = (
             header.sequence,
             frame::seed(header.raft_id, header.sequence),
@@ -123,7 +133,7 @@ impl Segment {
         file.write_all_at(&head, 0)?;
         file.sync_all()?;
         let bytes = file.metadata()?.len();
-        std::fs::rename(&spare, path(dir, sequence))?;
+        std::fs::rename(spare, path(dir, sequence))?;
         sync_dir(dir)?;
         Ok(Self {
             file,

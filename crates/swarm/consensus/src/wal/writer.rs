@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use std::fs::File;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 
 use wire::raft as pb;
@@ -15,6 +15,7 @@ use super::frame;
 use super::latency::SyncLatency;
 use super::memory::{Memory, RecordLocation};
 use super::record::Record;
+use super::reserve::Reserve;
 use super::segment::{self, Segment};
 use crate::codec;
 use crate::lock::DirLock;
@@ -54,6 +55,7 @@ pub(super) struct Writer {
     /// The first error; after it nothing is written, since what the disk holds is no longer known.
     pub(super) failure: Arc<Mutex<Option<String>>>,
     pub(super) spare: Spare,
+    pub(super) reserve: Reserve,
     /// Held while this thread may write.
     pub(super) lock: Option<DirLock>,
     pub(super) latency: SyncLatency,
@@ -152,10 +154,11 @@ impl Writer {
     /// Runs until it receives a close command or all senders are dropped.
     fn serve(&mut self, commands: &Receiver<Command>) -> Option<Done> {
         loop {
-            let first = if self.state.has_deferred() {
-                commands.recv_timeout(DEFERRED_DELAY)
-            } else {
-                commands.recv().map_err(|_| RecvTimeoutError::Disconnected)
+            self.reserve.restore();
+            let deferred = self.state.has_deferred().then_some(DEFERRED_DELAY);
+            let first = match deferred.or(self.reserve.wait()) {
+                Some(limit) => commands.recv_timeout(limit),
+                None => commands.recv().map_err(|_| RecvTimeoutError::Disconnected),
             };
             match first {
                 Ok(command) => {
@@ -284,8 +287,18 @@ impl Writer {
         // Room for the header, and for a batch that is larger than a usual segment.
         let bytes = self.segment_bytes.max((frame_bytes + HEADER_ROOM) as u64);
         let header = self.state.header(self.raft_id, sequence);
-        self.current = Segment::create(&self.dir, header, &self.seal, bytes)
-            .map_err(|error| self.explain("create", &error))?;
+        let mut created = Segment::create(&self.dir, header, &self.seal, bytes);
+        if let Err(error) = &created
+            && matches!(
+                error.kind(),
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+            )
+            && let Some(reserve) = self.reserve.take(bytes)
+        {
+            tracing::warn!(%error, "the Raft log continues in its reserve; free some space before that is used up");
+            created = Segment::create_from(&reserve, &self.dir, header, &self.seal);
+        }
+        self.current = created.map_err(|error| self.explain("create", &error))?;
         self.segments.push(sequence);
         Ok(())
     }
