@@ -4,6 +4,7 @@ mod archive;
 mod attributes;
 mod changes;
 mod commit;
+mod ended;
 mod extract;
 mod holes;
 pub(crate) mod layer;
@@ -53,7 +54,7 @@ pub enum FilesError {
     /// The volume is missing or invalid.
     #[error(transparent)]
     Volume(#[from] VolumeError),
-    /// The state of the volume does not allow the request.
+    /// The state of the volume or the container does not allow the request.
     #[error("{0}")]
     Conflict(String),
     /// An image could not be created from the files.
@@ -150,6 +151,7 @@ impl Engine {
     }
 
     fn layers(&self, container: &Container) -> Result<Layers, FilesError> {
+        self.check_layer(&container.id)?;
         Ok(Layers {
             upper: self.0.paths.rootfs(&container.id).join("upper"),
             lower: self.lower(container).map_err(FilesError::host)?,

@@ -102,7 +102,7 @@ impl Engine {
                 })
                 .await?;
             self.0.emit(&container, ContainerAction::ArchivePath);
-            Ok((stat, of_container(tar, view, container)))
+            Ok((stat, of_container(self.clone(), tar, view, container)))
         })
     }
 
@@ -126,7 +126,7 @@ impl Engine {
                 })
                 .await?;
             self.0.emit(&container, ContainerAction::Export);
-            Ok(of_container(tar, view, container))
+            Ok(of_container(self.clone(), tar, view, container))
         })
     }
 
@@ -184,7 +184,7 @@ pub(super) fn tree(
 }
 
 /// Streams a tar of a container's files, whose view is kept until the end.
-fn of_container(tar: Tar, view: View, container: Arc<Container>) -> TarStream {
+fn of_container(engine: Engine, tar: Tar, view: View, container: Arc<Container>) -> TarStream {
     let source = format!("container {}", container.id);
     stream(tar, source, Box::pin(std::future::pending()), move || {
         let _mounted = &view;
@@ -193,6 +193,7 @@ fn of_container(tar: Tar, view: View, container: Arc<Container>) -> TarStream {
             Phase::Removed => Err(io::Error::other(
                 "the container was removed during the copy",
             )),
+            Phase::Exited => engine.check_layer(&container.id).map_err(io::Error::other),
             _ => Ok(()),
         }
     })

@@ -84,12 +84,13 @@ impl Engine {
     ) -> Result<ImageId, FilesError> {
         let (layers, images) = (self.layers(&container)?, self.0.images.clone());
         // Otherwise files would be silently missing.
+        let engine = self.clone();
         let removed = std::iter::from_fn(move || {
-            (container.phase() == Phase::Removed).then(|| {
-                Err(io::Error::other(
-                    "the container was removed during the commit",
-                ))
-            })
+            let error = match container.phase() {
+                Phase::Removed => io::Error::other("the container was removed during the commit"),
+                _ => io::Error::other(engine.check_layer(&container.id).err()?),
+            };
+            Some(Err(error))
         });
         isolation::blocking::<_, FilesError>(move || {
             let tar = Tar::new(

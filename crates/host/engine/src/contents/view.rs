@@ -54,6 +54,7 @@ impl Engine {
         if container.phase() == Phase::Removed {
             return Err(FindError::NotFound(container.id.clone()).into());
         }
+        self.check_layer(&container.id)?;
         let (mut record, paths) = (
             Arc::unwrap_or_clone(container.record()),
             self.0.paths.clone(),

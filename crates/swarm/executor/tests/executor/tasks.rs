@@ -312,3 +312,67 @@ async fn the_log_of_a_removed_task_is_kept_until_it_must_go() {
     run(tasks, "t4", "echo five").await;
     assert!(host.names_in("kept-logs").is_empty(), "a full disk");
 }
+
+#[tokio::test]
+async fn only_an_ended_task_loses_its_layer_and_it_keeps_all_else() {
+    // The file is larger than what a copy reads ahead.
+    const WRITES: &str =
+        "head -c 8000000 /dev/zero >/export; echo kept | tee /own/file /named/file";
+    let mut host = Host::new().await;
+    let mut ended = task("ended", IMAGE, &format!("{WRITES}; exit 3"));
+    let mount = |(source, target): (&str, &str)| Mount {
+        kind: model::container::MountKind::Volume(None),
+        source: source.into(),
+        target: target.into(),
+        read_only: false,
+        consistency: String::new(),
+    };
+    Arc::make_mut(&mut ended.spec).container.mounts =
+        [("", "/own"), ("data", "/named")].map(mount).into();
+    let running = task("running", IMAGE, "sleep 1000");
+    for task in [&ended, &running, &task("prepared", IMAGE, "true")] {
+        prepare(host.tasks(), task).await.unwrap();
+    }
+    let engine = host.engine();
+    host.tasks().start(&running.id).await.unwrap();
+    let id = host.tasks().start(&ended.id).await.unwrap().id;
+    let standalone = engine.create(host.shell("alone", "true")).await.unwrap();
+    engine.start(&standalone).await.unwrap();
+    for id in [&id, &standalone] {
+        in_time("the exit", engine.wait(id)).await.unwrap();
+    }
+    let mut export = engine.export(&id).await.unwrap();
+    export.next().await.unwrap().unwrap();
+
+    assert_eq!(engine.list().len(), 4);
+    for view in engine.list() {
+        let (other, name) = (&view.record.id, &view.record.config.name);
+        let is_deleted = engine.delete_ended_layer(other).await.unwrap();
+        assert_eq!(is_deleted, *other == id, "{name}");
+        assert_eq!(engine.changes(other).await.is_err(), is_deleted, "{name}");
+    }
+    assert!(!engine.delete_ended_layer(&id).await.unwrap());
+    assert!(engine::contents::size_below(&engine.places(&id).root) < 100_000);
+    let is_cut = export.any(|piece| std::future::ready(piece.is_err()));
+    assert!(is_cut.await, "an export lacks files silently");
+    let refusal = engine.export(&id).await.err().unwrap().to_string();
+    assert!(refusal.contains("were deleted"), "{refusal}");
+
+    host.close();
+    host.open().await;
+    let (tasks, volumes) = (host.tasks(), host.engine().volumes());
+    assert_eq!(tasks.wait(&ended.id).await.unwrap().code, 3);
+    let options = LogOptions {
+        stdout: true,
+        ..LogOptions::default()
+    };
+    let lines = tasks.logs(&ended.id, &options).await.unwrap();
+    assert_eq!(lines.map(|line| line.data).concat().await, b"kept\n");
+    assert_eq!(volumes.len(), 2);
+    for view in volumes {
+        let file = view.volume.mountpoint.join("file");
+        assert_eq!(std::fs::read(file).unwrap(), b"kept\n");
+    }
+    tasks.remove_all().await;
+    assert!(tasks.containers().is_empty());
+}
