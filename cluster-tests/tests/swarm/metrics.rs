@@ -436,6 +436,79 @@ fn a_node_with_a_full_disk_says_so_and_gets_tasks_once_it_has_space() -> Result<
 }
 
 #[test]
+fn a_task_that_fills_a_manager_s_disk_is_named_can_be_removed_and_leaves_no_files() -> Result<()> {
+    let cluster = Cluster::builder().without_image().without_swarm().start()?;
+    let host = cluster.host("m1");
+    host.stop_daemon()?;
+    sh(host, "mount -t tmpfs -o size=128m tmpfs data")?;
+    host.start()?;
+    cluster.load_image()?;
+    cluster.form_swarm()?;
+    let prints = |command: &str, words: &str| {
+        eventually(words, DEADLINE, || {
+            says(host, &format!("{{ {command}; }} 2>&1 || true"), words)
+        })
+    };
+    let create = |name: &str, script: &str| {
+        let flags = format!("-d --name {name} --restart-condition none --stop-grace-period 0s");
+        let line = format!("starling service create {flags} {IMAGE} sh -c '{script}'");
+        sh(host, &line)
+    };
+    let exports = "echo found $(find data/rootfs -name export.csv | wc -l)";
+
+    create("early", "touch /export.csv; echo early words; exit 1")?;
+    prints("starling service ps early", "Failed")?;
+    // It leaves a tenth of the disk, until it is told to take all that becomes free.
+    let free = sh(host, "df -k --output=avail data | tail -1")?;
+    let kibibytes = free.trim().parse::<u64>()? - 13_000;
+    let script = format!(
+        "until [ -e /go ]; do sleep 0.1; done; head -c {kibibytes}k /dev/zero >/large
+        until [ -e /on ]; do sleep 0.1; done; while :; do cat /dev/zero >>/large; sleep 0.1; done 2>&-"
+    );
+    create("worker", &script)?;
+    prints("starling ps", "worker.1")?;
+    let tell = |file: &str| {
+        sh(
+            host,
+            &format!("starling exec $(starling ps -q) touch {file}"),
+        )
+    };
+    // A whole period of the measurements passes with enough space.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    says(host, exports, "found 1")?;
+    tell("/go")?;
+    prints(exports, "found 0")?;
+    prints(
+        "starling info",
+        "most is used by the files of container worker.1.",
+    )?;
+    prints("starling swarm doctor", "is low on space")?;
+    prints("starling swarm doctor", "`starling stop worker.1.")?;
+
+    tell("/on")?;
+    prints("starling info", "nearly full (0B free)")?;
+    // These are more than a segment of the log holds.
+    sh(
+        host,
+        "for n in $(seq 20); do head -c 490000 /dev/urandom | starling config create c$n - || exit; done",
+    )?;
+    ensure!(fs::read_to_string(host.log_file())?.contains("continues in its reserve"));
+    says(host, "starling service logs early", "early words")?;
+    sh(host, "starling service rm worker")?;
+    prints(
+        "starling info 2>&1 | grep -c 'the disk of' | sed s/^/=/",
+        "=0",
+    )?;
+
+    create("late", "cat /dev/zero >/export.csv; exit 1")?;
+    prints("starling service ps late", "Failed")?;
+    prints(exports, "found 0")?;
+    create("next", "sleep 1000")?;
+    prints("starling ps", "next.1")?;
+    cluster.take_down()
+}
+
+#[test]
 fn one_host_reports_its_containers_and_logs_json() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("daemon.json");

@@ -14,6 +14,8 @@ const GIB: u64 = 1 << 30;
 pub enum Reserve {
     /// Images that no container on this host needs.
     SpareImages,
+    /// The writable layers of ended tasks. Below this, the host also warns, while all that protects data still works.
+    EndedTasks,
     /// A deployer's build.
     Builds,
     /// A standby's round, or its catching up.
@@ -45,6 +47,7 @@ impl Reserve {
     fn limits(self) -> (u64, u64, u64) {
         match self {
             Reserve::SpareImages => (200, 10 * GIB, 125_000),
+            Reserve::EndedTasks => (150, 16 * GIB, 200_000),
             Reserve::Builds => (125, 10 * GIB, 125_000),
             Reserve::Copies => (100, 8 * GIB, 100_000),
             Reserve::Streams => (75, 6 * GIB, 75_000),
@@ -87,9 +90,9 @@ mod tests {
     use super::Reserve::*;
 
     #[test]
-    fn on_a_disk_of_any_size_builds_give_way_first_and_new_tasks_last() {
+    fn on_a_disk_of_any_size_ended_tasks_give_way_first_and_new_tasks_last() {
         for total in (12..60).map(|power| 1_u64 << power) {
-            for pair in [Builds, Copies, Streams, Snapshots, NewTasks].windows(2) {
+            for pair in [EndedTasks, Builds, Copies, Streams, Snapshots, NewTasks].windows(2) {
                 assert!(pair[0].bytes(total) > pair[1].bytes(total), "{pair:?}");
                 assert!(pair[0].inodes(total) > pair[1].inodes(total), "{pair:?}");
             }

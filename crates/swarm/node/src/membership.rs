@@ -349,7 +349,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         Collector::of(parts).in_swarm(managers.clone(), agent.status()),
     ));
     watchers.push(isolation::plain::spawn(
-        parts.host.disk_space().clone().follow(),
+        parts.host.disk_space().clone().follow(parts.engine.clone()),
     ));
     let volumes = VolumeLink::default();
     let moves = transfers.moves(parts, volumes.clone(), copies.clone());
