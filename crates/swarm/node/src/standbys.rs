@@ -6,6 +6,7 @@ mod hangs;
 mod host;
 mod last_round;
 mod plain;
+mod reach;
 mod stored;
 mod streams;
 

@@ -465,3 +465,31 @@ fn ten_volumes_of_a_lost_host_get_new_standbys_at_once() -> Result<()> {
     ensure!(db.lost()?.is_empty());
     db.0.take_down()
 }
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn a_standby_that_cannot_reach_its_primary_is_replaced_once() -> Result<()> {
+    let db = Database::on(
+        Swarm::start(1, 3)?,
+        "sqlite-full",
+        &format!("--label {LABEL}"),
+    )?;
+    let (primary, apart) = db.in_step()?;
+    let members = || {
+        let claim = db.0.claim("data", "it is claimed", &|_| true)?;
+        let all = claim["Standbys"]["Members"].as_array().context("none")?;
+        anyhow::Ok(Vec::from_iter(all.iter().map(|it| it["Host"].clone())))
+    };
+    separate(primary, apart)?;
+    sleep(Duration::from_secs(50));
+    ensure!(members()? == [apart.name()], "it is replaced too early");
+    db.0.claim("data", "it is replaced", &|it| {
+        it["Standbys"]["Members"][0]["Host"] != apart.name()
+    })?;
+    let (_, standby) = db.in_step()?;
+    sleep(Duration::from_secs(10));
+    ensure!(members()? == [standby.name()]);
+    db.cut(&[primary], Duration::ZERO)?;
+    db.commits_on(standby)?;
+    db.0.take_down()
+}

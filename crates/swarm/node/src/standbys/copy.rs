@@ -24,6 +24,9 @@ use wire::pb::peers::RoundRequest;
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 /// The longest pause after a failure, so that a long interval of rounds does not delay the recovery from an outage.
 const LONGEST_RETRY: Duration = Duration::from_secs(300);
+/// The longest pause after an attempt that has not reached the primary, and so paused no writers. It is short, because the
+/// leader replaces a standby that still reports this failure after the primary has returned.
+const UNANSWERED_RETRY: Duration = Duration::from_secs(4);
 /// The time until a copy is first read back, in which a host that has just started has more urgent work.
 const FIRST_READ_BACK: Duration = Duration::from_secs(10);
 /// The time between checks that this host has the services' images.
@@ -259,6 +262,9 @@ impl Keeper {
                 }
             } else {
                 let (last_rounds, copy) = (&self.state.last_rounds, &order.primary.copy);
+                if self.streams.is_cut_off() {
+                    retry = retry.min(UNANSWERED_RETRY);
+                }
                 let pause = last_rounds.pause(copy, began, retry);
                 retry = match self.while_ordered(&order, pause).await {
                     Some(()) if !order.is_sync => (retry * 2)
@@ -503,7 +509,7 @@ impl Keeper {
             order.volumes.clone(),
             Arc::clone(transfer),
         );
-        let opened = self.moves.peers.open_round(&order.primary, request).await;
+        let opened = self.streams.connect(&self.moves, order, request).await;
         let connection = opened
             .map_err(|why| unreachable(format!("cannot get a snapshot from the primary: {why}")))?;
         let (socket, mut relay) = relay(connection)?;

@@ -1,5 +1,6 @@
 //! Keeps the streams of a synchronous copy connected.
 
+use super::reach::Reach;
 use crate::moves::{Moves, relay};
 use engine::boot_time;
 use futures_util::future::join_all;
@@ -29,6 +30,8 @@ pub(super) struct Streams {
     errors: Mutex<BTreeMap<String, String>>,
     /// How often this host has failed to apply each volume's stream since the copy was last complete.
     failures: Mutex<BTreeMap<String, u32>>,
+    /// The results of all connections to the primary, including those of rounds.
+    reach: Mutex<Reach>,
 }
 
 impl Streams {
@@ -37,6 +40,7 @@ impl Streams {
             heard: Mutex::new(boot_time()),
             errors: Mutex::default(),
             failures: Mutex::default(),
+            reach: Mutex::default(),
         })
     }
 
@@ -49,9 +53,28 @@ impl Streams {
     }
 
     pub(super) fn is_failing(&self) -> bool {
-        lock(&self.failures)
-            .values()
-            .any(|it| *it >= LASTING_FAILURES)
+        let is_lost = lock(&self.reach).is_lost();
+        is_lost
+            || lock(&self.failures)
+                .values()
+                .any(|it| *it >= LASTING_FAILURES)
+    }
+
+    /// Whether the last attempt to connect got no answer.
+    pub(super) fn is_cut_off(&self) -> bool {
+        lock(&self.reach).has_failed()
+    }
+
+    /// Asks the primary for a stream or a round.
+    pub(super) async fn connect(
+        &self,
+        moves: &Moves,
+        order: &Standby,
+        request: RoundRequest,
+    ) -> io::Result<peers::VolumeConnection> {
+        let opened = moves.peers.open_round(&order.primary, request).await;
+        lock(&self.reach).note(opened.as_ref().err(), boot_time());
+        opened
     }
 
     pub(super) fn note_complete(&self) {
@@ -78,6 +101,7 @@ impl Streams {
         while orders.has_changed().is_ok() {
             let order = orders.borrow().clone();
             lock(&self.errors).clear();
+            *lock(&self.reach) = Reach::default();
             if !order.is_sync {
                 self.note_complete();
             }
@@ -101,7 +125,7 @@ impl Streams {
                 stream_of: Some(name.into()),
                 ..RoundRequest::default()
             };
-            let (error, pause) = match moves.peers.open_round(&order.primary, request).await {
+            let (error, pause) = match self.connect(moves, order, request).await {
                 Ok(connection) => match self.receive(moves, order, name, connection).await {
                     Ok(()) => (None, CONNECT_AGAIN),
                     Err(error) => (Some(error.to_string()), self.note_failure(name)),
