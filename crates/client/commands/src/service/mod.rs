@@ -2,6 +2,7 @@
 
 mod create;
 mod devices;
+pub mod earlier;
 mod flags;
 pub mod last_copies;
 pub mod list;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use api_types::Timestamp;
 use api_types::network::{CreateRequest, CreateResponse};
 use api_types::service::Service;
 use api_types::stack::{StackHistory, StackRevision};
@@ -10,6 +9,7 @@ use api_types::stack_restore::{StackCopy, StackCopyRequest};
 use api_types::starling::{RevisionSummary, VolumeClaim};
 use clap::Args;
 use client::{DRY_RUN, Error, Result};
+use commands::service::earlier::earlier_image;
 use commands::service::progress::wait_for_all;
 use commands::volume::backup::{create, had_label};
 use commands::volume::{NewVolumes, TogetherFlags, follow_restore, restore_together, undo_restore};
@@ -66,13 +66,6 @@ fn earlier_revision<'a>(history: &'a StackHistory, at: &Past) -> Option<&'a Stac
         _ => later.checked_sub(1)?,
     };
     Some(&history.revisions[then])
-}
-
-/// The revision of a service that was in force at a time, if its image was another one than today's.
-fn earlier_image(service: &Service, at: Timestamp) -> Option<&RevisionSummary> {
-    let revisions = &service.starling.as_ref()?.revisions;
-    let then = revisions.iter().rfind(|it| it.created_at <= at)?;
-    (then.image != revisions.last()?.image).then_some(then)
 }
 
 /// The volumes of a stack without services: those whose backups have its label.
@@ -322,30 +315,4 @@ async fn start_copy(session: &mut Session, stack: &str, mut copy: StackCopyReque
         String::from_iter(removals)
     ))?;
     started
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use api_types::starling::StarlingService;
-
-    #[test]
-    fn only_another_image_counts_as_other_code() {
-        let revisions = (1..).zip(["app:1", "app:2", "app:2"]);
-        let revisions = revisions.map(|(number, image): (u64, _)| RevisionSummary {
-            number,
-            created_at: Timestamp::new(number.cast_signed() * 10, 0),
-            image: image.into(),
-            ..RevisionSummary::default()
-        });
-        let service = Service {
-            starling: Some(StarlingService {
-                revisions: revisions.collect(),
-                ..StarlingService::default()
-            }),
-            ..Service::default()
-        };
-        let at = |second| earlier_image(&service, Timestamp::new(second, 0)).map(|it| it.number);
-        assert_eq!([5, 15, 25, 35].map(at), [None, Some(1), None, None]);
-    }
 }
