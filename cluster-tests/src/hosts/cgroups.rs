@@ -66,6 +66,26 @@ fn copy_cpuset(parent: &Path, child: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Limits the memory of the group `path`, and keeps it from swapping.
+pub(super) fn limit_memory(path: &str, bytes: u64) -> Result<()> {
+    let settings = [
+        ("memory.limit_in_bytes", bytes),
+        ("memory.swappiness", 0),
+        ("memory.max", bytes),
+        ("memory.swap.max", 0),
+    ];
+    for root in hierarchies()? {
+        for (name, value) in settings {
+            let file = root.join(path.trim_start_matches('/')).join(name);
+            if file.exists() {
+                fs::write(&file, value.to_string())
+                    .with_context(|| format!("cannot write {}", file.display()))?;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Moves the calling process into the group `path` of each hierarchy.
 pub(super) fn join(path: &str) -> Result<()> {
     for root in hierarchies()? {

@@ -52,6 +52,7 @@ pub struct Builder {
     form_swarm: bool,
     load_image: bool,
     prefer_offline: bool,
+    memory: Option<u64>,
 }
 
 impl Builder {
@@ -64,6 +65,12 @@ impl Builder {
     /// Number of hosts `w1`, `w2`, …
     pub fn workers(mut self, count: u8) -> Builder {
         self.workers = count;
+        self
+    }
+
+    /// Gives each host only so many MiB of memory, for its daemon and its containers together.
+    pub fn memory(mut self, mebibytes: u64) -> Builder {
+        self.memory = Some(mebibytes << 20);
         self
     }
 
@@ -163,6 +170,7 @@ impl Builder {
             switch,
             cgroup: cgroup_of(&dir),
             prefer_offline: self.prefer_offline,
+            memory: self.memory,
         });
         let mut cluster = Cluster {
             dir,
@@ -210,6 +218,7 @@ impl Cluster {
             form_swarm: true,
             load_image: true,
             prefer_offline: true,
+            memory: None,
         }
     }
 

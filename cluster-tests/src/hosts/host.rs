@@ -36,6 +36,8 @@ pub(super) struct Harness {
     pub(super) cgroup: String,
     /// Whether daemons use a local image without querying its registry.
     pub(super) prefer_offline: bool,
+    /// The bytes of memory of each host, if it has less than this machine.
+    pub(super) memory: Option<u64>,
 }
 
 /// A host of a [`super::Cluster`].
@@ -166,6 +168,9 @@ impl Host {
     fn boot(&self) -> Result<()> {
         let group = self.own_group();
         cgroups::create(&group)?;
+        if let Some(bytes) = self.harness.memory {
+            cgroups::limit_memory(&self.cgroup(), bytes)?;
+        }
         let mut boot = Command::new(&self.harness.helper)
             .args(["boot", "--hostname", &self.name, "--cgroup", &group])
             .stdin(Stdio::null())

@@ -20,6 +20,7 @@ mod durability;
 mod faults;
 mod file_life;
 mod five_managers;
+mod full_hosts;
 mod healing;
 mod https;
 mod images_in_a_cluster;

@@ -58,6 +58,14 @@ pub(super) fn exchange(view: &Store, planner: &mut Planner, now: Now, report: Re
         }
         proposals.push(decision.changes);
     }
+    // Every other host is short of room, so that its spare copies expire within a run.
+    let nodes = view.nodes().step_by(2).map(|it| it.id.clone());
+    let short_of_room = nodes.filter(|it| *it == report.node).collect();
+    proposals.push(leader::volumes::expiry::decide(
+        view,
+        &short_of_room,
+        now.wall,
+    ));
     proposals.retain(|changes| !changes.is_empty());
     let all = planner.orders(view, |_, _| Access::default());
     let list = all.of(&report.node).clone();

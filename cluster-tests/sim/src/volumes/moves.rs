@@ -3,7 +3,7 @@
 use super::disk::DEAD_DISK;
 use super::host::Host;
 use super::{Hosts, exchange};
-use model::volume::moves::{News, Order, Pass, Progress, Report};
+use model::volume::moves::{Fate, News, Order, Pass, Progress, Report};
 use model::{MoveId, NodeId};
 
 impl Host {
@@ -56,12 +56,16 @@ impl Hosts {
                 volume,
                 mark,
                 name,
+                fate,
             } => {
                 if let Some(files) = disk.sealed.remove(&(volume.clone(), mark.clone())) {
                     disk.volumes.insert(name.clone(), files.marked(""));
                     self.note("retired the copy of a failed move", (host, mark));
                 } else if !disk.has_mark(volume, mark) {
-                    if !disk.volumes.contains_key(name) {
+                    if *fate == Fate::Expired && disk.volumes.contains_key(name) {
+                        let files = disk.volumes.remove(name);
+                        self.check_loss("expired", files);
+                    } else if !disk.volumes.contains_key(name) {
                         self.tell_of_move(host, id, volume, News::Gone);
                     }
                 } else if !own.users.contains_key(volume) {

@@ -140,7 +140,9 @@ impl Promise {
             Promise::Shutdown => "An orderly shutdown of any or all hosts loses nothing",
             Promise::DirectWrites => "A write in `_data` is copied like any other, or fails",
             Promise::Repair => "Damage to an idle copy is found and repaired",
-            Promise::OldCopy => "No copy is deleted unless its successor was compared with it",
+            Promise::OldCopy => {
+                "No copy is deleted unless its successor has all its acknowledged writes"
+            }
             Promise::History => "The backups that a restore passes over stay until you decide",
             Promise::Reserve => "No standby takes a disk's reserve",
             Promise::Backup => "A backup can be made whenever the primary has the data",

@@ -38,6 +38,8 @@ fn here(route: &str) -> &'static [UserRole] {
         | "swarm.doctor"
         | "swarm.reboots"
         | "swarm.what_if"
+        | "swarm.usage"
+        | "swarm.balance"
         | "address.list"
         | "router.counters"
         | "volume.backups"
@@ -46,9 +48,11 @@ fn here(route: &str) -> &'static [UserRole] {
         | "swarm.backup_schedule" => &[Viewer],
 
         "service.run" | "volume.backup" | "stack.protection" => &[Deployer],
-        "stack.list" | "stack.history" | "stack.inspect_restore" | "swarm.problems" => {
-            &[Viewer, Deployer]
-        }
+        "stack.list"
+        | "stack.history"
+        | "stack.inspect_restore"
+        | "swarm.problems"
+        | "swarm.relocations" => &[Viewer, Deployer],
         "stack.deploy" | "stack.rollback" | "stack.promote" | "stack.forget" => &[Deployer],
 
         // Clients use `registry.inspect` to pin an image to its digest.
@@ -164,6 +168,9 @@ mod tests {
         -v- GET /swarm/doctor
         -vd GET /swarm/problems
         -v- GET /swarm/what-if
+        -v- GET /swarm/usage
+        -vd GET /swarm/relocations
+        -v- GET /swarm/balance
         -v- GET /swarm/reboots
         -vd GET /routes
         -vd GET /routes/ca

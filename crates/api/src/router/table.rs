@@ -15,7 +15,7 @@ use crate::routes::{
     network_endpoints, networks, node_engine, nodes, secrets_and_configs, service_actions,
     service_update, services, swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
-use crate::routes::{notify, one_off, port_forward, reboots, what_if};
+use crate::routes::{hosts, notify, one_off, port_forward, reboots, what_if};
 use crate::routes::{stack_copy, stack_list, stack_protection, stack_restore, stacks};
 use crate::{body, build};
 use http::StatusCode;
@@ -212,6 +212,9 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/swarm/doctor"        "swarm.doctor"       Read  Swarm Client |call| doctor::examine(call).await;
     GET    "/swarm/problems"      "swarm.problems"     Read  Swarm Client |call| problems::list(call).await;
     GET    "/swarm/what-if"       "swarm.what_if"      Read  Swarm Client |call| what_if::answer(call).await;
+    GET    "/swarm/usage"         "swarm.usage"        Read  Swarm Client |call| hosts::usage(call).await;
+    GET    "/swarm/relocations"   "swarm.relocations"  Read  Swarm Client |call| hosts::relocations(call).await;
+    GET    "/swarm/balance"       "swarm.balance"      Read  Swarm Client |call| hosts::balance(call).await;
     GET    "/swarm/reboots"        "swarm.reboots"              Read  Swarm Client |call| reboots::status(call).await;
     POST   "/swarm/reboots"        "swarm.reboot"               Write Swarm Client |call| reboots::begin(call).await;
     DELETE "/swarm/reboots"        "swarm.cancel_reboots"       Write Swarm Client |call| reboots::cancel(call).await;

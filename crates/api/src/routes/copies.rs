@@ -10,6 +10,7 @@ use http::{Response, StatusCode};
 use model::control::{Found, FoundNode, Query, Write};
 use model::problem::Problem;
 use model::volume::copies::{Doubt, Usage, VolumeCopy};
+use model::volume::moves::{Leftover, SPARE_LIFE};
 use model::{Claim, Feature, Mark, Node, NodeState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +48,9 @@ pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
             relation: (claim_of(found, &copy.volume))
                 .map_or("", |claim| relation(claim, node, copy))
                 .into(),
+            expires_at: (claim_of(found, &copy.volume))
+                .and_then(|claim| claim.spare(leftover(claim, node, copy)?))
+                .map(|it| Timestamp::from_unix_nanos((it.since + SPARE_LIFE).0)),
             ..measured(copy.usage)
         }
     };
@@ -60,18 +64,22 @@ pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
     copies.map(show).collect()
 }
 
+fn leftover<'a>(claim: &'a Claim, node: &Node, copy: &VolumeCopy) -> Option<&'a Leftover> {
+    let mut retired = claim.retired.iter();
+    retired.find(|it| it.node == node.id && it.name(&claim.volume) == copy.name)
+}
+
 /// Whether a copy is `older` or `newer` than the claimed one; empty if that is unknown. The chain of marks alone cannot
 /// show that a copy is older: the copy that a failover leaves behind comes earlier in the chain, but may have later writes.
 fn relation(claim: &Claim, node: &Node, copy: &VolumeCopy) -> &'static str {
     if !copy.is_settled && copy.follows.iter().any(|mark| mark == claim.mark.as_str()) {
         return "newer";
     }
-    let mut retired = claim.retired.iter();
-    let Some(left) = retired.find(|it| it.node == node.id && it.name(&claim.volume) == copy.name)
-    else {
+    let Some(left) = leftover(claim, node, copy) else {
         return "";
     };
-    let Some(failover) = claim.standbys.as_ref().and_then(|it| it.failover.as_ref()) else {
+    let failover = claim.standbys.as_ref().and_then(|it| it.failover.as_ref());
+    let Some(failover) = failover.filter(|_| claim.spare(left).is_none()) else {
         return "older";
     };
     // Only the last move and the last failover are recorded, so nothing is known of the steps before the last one.

@@ -61,7 +61,7 @@ async fn costly_templates(api: &Api) -> Result<Vec<Problem>, ControlError> {
 
 /// Adds the list to what the probes have found.
 fn merge(diagnosis: &mut types::Diagnosis, all: Vec<Problem>) {
-    for problem in all {
+    for problem in problems::by_cause(all) {
         let (node, counts) = (problem.node.clone(), problem.counts());
         let is_finding = Kind::of(&problem).is_some_and(Kind::is_finding);
         // A host's answer to the probes is newer than its last report.

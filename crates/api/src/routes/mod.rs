@@ -17,6 +17,7 @@ pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod exec;
 pub(crate) mod failover;
+pub(crate) mod hosts;
 pub(crate) mod images;
 mod ingress;
 pub(crate) mod life;

@@ -70,6 +70,7 @@ impl Swarm for Scoped {
             | Query::Stack(_)
             | Query::HeldBack
             | Query::Routes
+            | Query::Relocations
             | Query::Tasks(_)
             | Query::Replicas(_)
             | Query::SecretsAndConfigs(..)
@@ -99,6 +100,15 @@ impl Swarm for Scoped {
         found.services.retain(|it| grant.owns(&it.spec.labels));
         if let Some(list) = &mut found.problems {
             problems::confine(&mut list.problems, &grant.stacks);
+        }
+        found.relocations.retain(|it| grant.has_stack(&it.stack));
+        for entry in found
+            .relocations
+            .iter_mut()
+            .filter(|it| !it.error.is_empty())
+        {
+            // It may name a path of the host.
+            Arc::make_mut(entry).error = "an admin can see why".into();
         }
         found.routes.retain(|it| grant.has_stack(&it.stack));
         found.tasks.retain(|it| grant.owns(&it.task.service_labels));

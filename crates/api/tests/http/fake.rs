@@ -484,6 +484,9 @@ impl FakeState {
             | Query::RebootRequests
             | Query::Reboots(_)
             | Query::WhatIf(_)
+            | Query::Usage
+            | Query::Relocations
+            | Query::Balance(_)
             | Query::WorseAfter(..)
             | Query::Images(_) => {}
             Query::Routes => found.routes.clone_from(&self.routes),

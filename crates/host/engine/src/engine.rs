@@ -57,6 +57,7 @@ pub(crate) struct Inner {
     pub(crate) trash: Arc<Notify>,
     pub(crate) execs: crate::streams::Execs,
     pub(crate) removed: crate::removed::Removed,
+    pub(crate) kills: crate::usage::Kills,
 }
 
 #[derive(Default)]
@@ -278,6 +279,7 @@ impl Engine {
                 trash: Arc::new(Notify::new()),
                 execs: crate::streams::Execs::default(),
                 removed: crate::removed::Removed::default(),
+                kills: crate::usage::Kills::default(),
             }));
             // This must precede the auto-removal of containers that exited while the daemon was down.
             for container in engine.0.all() {

@@ -27,14 +27,13 @@ pub fn resources() -> Resources {
     let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     Resources {
         nano_cpus: i64::try_from(cpus).unwrap_or(1) * NANOS_PER_CPU,
-        memory_bytes: total_memory(&meminfo),
+        memory_bytes: meminfo_bytes(&meminfo, "MemTotal:"),
     }
 }
 
-fn total_memory(meminfo: &str) -> i64 {
-    let line = meminfo
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"));
+/// A value of `/proc/meminfo`, or 0 if that lacks it.
+pub(crate) fn meminfo_bytes(meminfo: &str, key: &str) -> i64 {
+    let line = meminfo.lines().find_map(|line| line.strip_prefix(key));
     let number = line.and_then(|line| line.split_whitespace().next()?.parse::<i64>().ok());
     number.unwrap_or(0) * KIB
 }
@@ -46,7 +45,7 @@ mod tests {
     #[test]
     fn memory_is_in_bytes() {
         assert_eq!(
-            total_memory("MemTotal:       16 kB\nMemFree: 1 kB\n"),
+            meminfo_bytes("MemTotal:       16 kB\nMemFree: 1 kB\n", "MemTotal:"),
             16384
         );
         assert!(resources().memory_bytes > 1 << 20);

@@ -74,6 +74,7 @@ impl Inner {
         if is_first {
             metrics::RECORDED.oom_kills.inc();
         }
+        self.kills.note(&container.record());
         self.emit(container, ContainerAction::Oom);
     }
 }

@@ -1,9 +1,11 @@
 //! Resource usage of containers: `stats`, `top` and metrics.
 
+mod memory;
 mod process;
 mod series;
 mod top;
 
+pub(crate) use memory::Kills;
 pub use sandbox::meter::{Cpu, DiskCounter, Memory, Usage};
 pub use top::Table;
 

@@ -20,6 +20,7 @@ pub mod events;
 pub mod exec;
 pub mod files;
 pub mod filters;
+pub mod hosts;
 pub mod image;
 pub mod life;
 pub mod managers;

@@ -304,6 +304,8 @@ go_json! {
         written_at: Option<crate::Timestamp> = "WrittenAt" omitempty,
         /// `older` if the claimed copy has got all of its writes, `newer` if it succeeds that copy, and else absent.
         relation: String = "Relation" omitempty,
+        /// When a retired copy without writes of its own is due to be removed. Absent if it stays until you remove it.
+        expires_at: Option<crate::Timestamp> = "ExpiresAt" omitempty,
     }
 
     /// A move of a claimed volume between two hosts.

@@ -355,6 +355,10 @@ pub enum Change {
         /// The volume.
         volume: String,
     },
+    /// Replaces the weights of some services, and the capacities of some nodes. Unknown ones are ignored.
+    SetWeights(crate::usage::Weights),
+    /// Explains the failover that this proposal ends, for the history.
+    ExplainFailover(crate::volume::relocation::FailoverCause),
     /// Sets the stored times from which waits and deadlines count to the proposal's, where they are in its future.
     ClampTimes,
     /// Permanently enables a newer format of entries and snapshots, once all managers can read it.

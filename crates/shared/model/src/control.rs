@@ -294,6 +294,13 @@ pub enum Query {
     Problems(Option<Vec<String>>),
     /// All routes; answers [`Found::routes`].
     Routes,
+    /// The memory and disk of the nodes that have reported to this leader; answers [`Found::usage`].
+    Usage,
+    /// The history of failovers and moves; answers [`Found::relocations`].
+    Relocations,
+    /// The moves of volumes that would even out the hosts, after a rebalance of these services' tasks or of all;
+    /// answers [`Found::suggested_moves`].
+    Balance(Vec<ServiceId>),
 }
 
 /// Selects objects.
@@ -371,6 +378,12 @@ pub struct Found {
     pub problems: Option<crate::problem::ProblemList>,
     /// Routes, by host and path.
     pub routes: Vec<crate::routing::RouteStatus>,
+    /// The memory and disk of nodes, by id.
+    pub usage: Vec<crate::usage::NodeUsage>,
+    /// Failovers and moves, oldest first.
+    pub relocations: Vec<Arc<crate::volume::relocation::Relocation>>,
+    /// The moves that would even out the hosts, in their order.
+    pub suggested_moves: Vec<crate::volume::relocation::SuggestedMove>,
 }
 
 /// A node, with information that only the leader has.

@@ -193,6 +193,9 @@ features! {
     AsUnderCompose:   "the names and uploads of a protected stack, as under Compose", V0_7, Managers | AllNodes;
     StackRestores:    "restores that the swarm carries out",  V0_7, Managers | AllNodes;
     AutoBackups:      "every=auto",                           V0_7, Managers | AllNodes;
+    Weights:          "the memory that hosts and services use", V0_7, Managers;
+    Relocations:      "the history of failovers and moves",   V0_7, Managers;
+    SpareCopies:      "old copies that expire",               V0_7, Managers;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -48,6 +48,7 @@ pub mod start;
 pub mod task;
 pub mod time;
 pub mod trust;
+pub mod usage;
 pub mod user;
 pub mod validate;
 pub mod volume;

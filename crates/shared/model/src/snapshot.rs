@@ -38,6 +38,10 @@ pub struct Snapshot {
     pub audit: Vec<Arc<AuditRecord>>,
     /// Recent task failures.
     pub failures: Vec<NodeFailures>,
+    /// The memory that services need, and that nodes have for them.
+    pub weights: crate::usage::Weights,
+    /// The history of failovers and moves, oldest first.
+    pub relocations: Vec<Arc<crate::volume::relocation::Relocation>>,
     /// Nodes that were removed while their certificates may still be valid, by id.
     pub removed: Vec<RemovedNode>,
     /// When the last change was decided (leader's clock).

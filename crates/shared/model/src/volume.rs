@@ -23,6 +23,7 @@ pub mod moves;
 pub mod named;
 pub mod operation;
 pub mod orders;
+pub mod relocation;
 pub mod restore;
 pub mod standby;
 pub mod storage;

@@ -51,6 +51,8 @@ impl Examining {
         while self.answering.try_join_next().is_some() {}
         let (executor, outbound) = (Arc::clone(&self.executor), self.outbound.clone());
         self.answering.spawn(isolation::plain::boxed(async move {
+            // The leader asks before a prediction, which must not count with the memory of some seconds ago.
+            crate::usage::send(&*executor, &outbound).await;
             let questions = questions.into_iter().map(|it| it.try_into().ok());
             let answers = match questions.collect() {
                 Some(questions) => executor.can_start(questions).await,

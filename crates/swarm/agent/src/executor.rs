@@ -28,6 +28,10 @@ pub trait Executor: Send + Sync + 'static {
     fn disk_nearly_full(&self) -> Option<watch::Receiver<bool>> {
         None
     }
+    /// Measures the host's memory and disk. `None` if it never can. May be dropped at any time.
+    async fn usage(&self) -> Option<model::usage::HostUsage> {
+        None
+    }
     /// Obeys the order, if there is one and this host allows reboots. Must not block.
     fn reboot(&self, _order: Option<Order>) -> HostStatus {
         HostStatus::default()

@@ -29,6 +29,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod uplink;
+mod usage;
 pub mod worker;
 
 pub use driver::{AgentConfig, AgentHandle, RunError, run};

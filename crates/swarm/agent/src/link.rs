@@ -205,6 +205,8 @@ impl Link {
             .for_each(watch::Receiver::mark_unchanged);
         let follows = follows(followed, outbound.clone());
         let disk = report_disk(self.executor.disk_nearly_full(), outbound.clone());
+        let usage =
+            crate::usage::report(&*self.executor, outbound.clone(), asked.period.subscribe());
         let beats = Heartbeats {
             outbound,
             period: asked.period.subscribe(),
@@ -233,6 +235,7 @@ impl Link {
             () = announce_shutdown => (None, "the agent is stopping".into()),
             () = follows => (None, "the agent is stopping".into()),
             () = disk => (None, "the agent is stopping".into()),
+            () = usage => (None, "the agent is stopping".into()),
             () = kept_logs => (None, "the agent is stopping".into()),
         };
         tracing::info!(%why, "the session was closed");

@@ -123,7 +123,8 @@ pub fn container_config(
         cap_drop: spec.cap_drop.clone(),
         sysctls: spec.sysctls.clone(),
         ulimits: spec.ulimits.iter().map(ulimit).collect(),
-        oom_score_adj: oom_score_adj(spec.oom_score_adj)?,
+        oom_score_adj: oom_score_adj(spec.oom_score_adj)?
+            .or_else(|| crate::oom::default_score(task)),
         resources: resources(task.spec.limits(), task.spec.swap()),
         extra_hosts: spec.hosts.clone(),
         dns: dns(spec),
@@ -454,6 +455,29 @@ pub(crate) mod tests {
                 (TASK_NAME_LABEL, "web.3.task1"),
                 ("mine", "1"),
             ]
+        );
+    }
+
+    #[test]
+    fn the_kernel_kills_jobs_first_and_tasks_with_data_last() {
+        let score = |task: &AssignedTask| converted(task, &node()).unwrap().oom_score_adj;
+        let mut job = task(|_| {});
+        job.desired = model::DesiredState::Complete;
+        let with_data = task(|spec| {
+            spec.container.mounts.push(model::container::Mount {
+                kind: model::container::MountKind::Volume(None),
+                source: "data".into(),
+                target: "/data".into(),
+                read_only: false,
+                consistency: String::new(),
+            });
+        });
+        assert!(score(&job) >= score(&task(|_| {})).max(Some(900)));
+        assert!(score(&task(|_| {})) >= Some(500));
+        assert_eq!(score(&with_data), None);
+        assert_eq!(
+            score(&task(|spec| spec.container.oom_score_adj = 7)),
+            Some(7)
         );
     }
 

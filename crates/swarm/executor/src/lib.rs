@@ -13,6 +13,7 @@ mod image;
 mod kept_logs;
 mod mounts;
 mod one_off;
+mod oom;
 pub mod outcome;
 mod protected;
 mod secrets_and_configs;

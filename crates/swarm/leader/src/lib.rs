@@ -47,6 +47,7 @@ pub mod starts;
 mod tests;
 mod times;
 pub mod volumes;
+pub mod weights;
 pub mod what_if;
 pub mod writers;
 
@@ -57,7 +58,7 @@ pub use io::{
 pub use liveness::{HEARTBEAT_PERIOD, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
 pub use orchestrator::Calendar;
 pub use plan::{MAX_NEW_SLOTS, MAX_PASSES, plan, plan_as};
-pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE};
+pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE, suggested_moves};
 
 use agenda::Agenda;
 use model::{IdSource, NodeId, Proposal, ServiceId, Timestamp};

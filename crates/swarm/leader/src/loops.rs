@@ -40,6 +40,8 @@ pub(crate) struct LoopState {
     pub(crate) stacks: crate::stacks::Stacks,
     /// Whether the state was searched for times in the future.
     pub(crate) has_checked_times: bool,
+    /// The [`Store::weights_version`] that the loops have seen.
+    weights_version: u64,
 }
 
 impl LoopState {
@@ -185,6 +187,9 @@ impl Leader {
     pub(super) fn run_loops(&mut self, step: &mut Step<'_>) {
         let is_over = |at: &mut Timestamp| *at <= step.now || self.sessions.len() >= FIRST_SESSIONS;
         self.dirty.room |= self.loop_state.places_from.take_if(is_over).is_some();
+        let weights = step.view.weights_version();
+        self.dirty.room |=
+            std::mem::replace(&mut self.loop_state.weights_version, weights) != weights;
         if self.awaits_outcome()
             || self.corrects_times(step)
             || self.awaits_nodes(step)

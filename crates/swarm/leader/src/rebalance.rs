@@ -7,6 +7,7 @@
 use super::{Leader, Step};
 use model::service::Service;
 use model::task::ReplaceReason;
+use model::volume::relocation::SuggestedMove;
 use model::{Change, Mode, NodeState, ServiceId, Task, TaskState, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,6 +112,18 @@ impl Leader {
             self.propose_decision(step, marks);
         }
     }
+}
+
+/// The moves of volumes that would even out the hosts, after a rebalance of the tasks of these services, or of all.
+pub fn suggested_moves(view: &Store, named: &[ServiceId], now: Timestamp) -> Vec<SuggestedMove> {
+    let is_named = |it: &Service| named.is_empty() || named.contains(&it.id);
+    let services = Vec::from_iter(
+        view.services()
+            .filter(|it| is_named(it))
+            .map(|it| it.id.clone()),
+    );
+    let earlier = scheduler::rebalance(view, &services, crate::requests::tasks::MAX_MOVES, now);
+    scheduler::balance(view, &is_named, &earlier, true, now).volumes
 }
 
 /// Whether none of the service's tasks is being updated, being moved, or waiting for a node.

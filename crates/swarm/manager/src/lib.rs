@@ -49,6 +49,7 @@ mod server;
 mod standalone_containers;
 mod starts;
 pub mod tunnel;
+mod usage;
 mod volume_orders;
 
 pub use connector::{Connector, connect_to_join, connect_with, is_local};

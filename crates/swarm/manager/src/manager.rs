@@ -78,6 +78,7 @@ struct Running {
     reboots: JoinHandle<()>,
     starts: JoinHandle<()>,
     providers: JoinHandle<()>,
+    usage: JoinHandle<()>,
 }
 
 /// The configuration of a manager.
@@ -157,6 +158,7 @@ impl Manager {
                 doctor: Arc::new(doctor),
                 volumes: Arc::default(),
                 survey: Arc::default(),
+                usage: Arc::new(crate::usage::UsageBoard::new()),
                 connector: connector.clone(),
                 images,
             };
@@ -194,6 +196,7 @@ impl Manager {
             let reboots = isolation::plain::spawn(crate::reboots::run(here.clone()));
             let starts = isolation::plain::spawn(crate::starts::run(here.clone()));
             let providers = isolation::plain::spawn(crate::providers::run(here.clone()));
+            let usage = isolation::plain::spawn(crate::usage::run(here.clone()));
             let roles = isolation::plain::spawn(roles::reconcile(here, node));
             *manager.inner.running.lock().await = Some(Running {
                 server,
@@ -206,6 +209,7 @@ impl Manager {
                 reboots,
                 starts,
                 providers,
+                usage,
             });
             Ok(manager)
         })
@@ -219,6 +223,11 @@ impl Manager {
     /// What this manager has heard about standby copies; nothing unless it leads.
     pub fn standbys(&self) -> Vec<model::volume::standby::Status> {
         self.inner.here.standby_status()
+    }
+
+    /// What the hosts have told this manager about their memory and disks; nothing unless it leads.
+    pub fn usage(&self) -> Vec<model::usage::NodeUsage> {
+        self.inner.here.list_usage().usage
     }
 
     fn routes(&self, authorizer: &Authorizer) -> Routes {
@@ -255,6 +264,7 @@ impl Manager {
             adopting: Arc::default(),
             logs: Arc::clone(&inner.logs),
             doctor,
+            usage: Arc::clone(&inner.here.usage),
         };
         let dispatcher = DispatcherServer::new(dispatcher)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
@@ -510,6 +520,7 @@ impl Manager {
             reboots,
             starts,
             providers,
+            usage,
         }) = running
         else {
             return;
@@ -522,6 +533,7 @@ impl Manager {
         reboots.abort();
         starts.abort();
         providers.abort();
+        usage.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();
         driver.abort();

@@ -120,6 +120,8 @@ impl LocalControl {
             let _turn = turns.acquire().await;
             let inquiries = starts::inquiries(&self.machine.view(), &self.node, &scope);
             self.record(inquiries).await;
+            // The hosts have sent their usage before their answers.
+            self.record_weights().await;
         })
     }
 

@@ -2,7 +2,8 @@
 
 use super::host::unix_nanos;
 use backend::events::{
-    EventHub, TaskChange, event, of_network, of_node, of_secret_or_config, of_service, of_stack,
+    EventHub, TaskChange, event, of_network, of_node, of_relocation, of_secret_or_config,
+    of_service, of_stack,
 };
 use engine::{ContainerEvent, Engine, LOCAL_DRIVER, VolumeEvent};
 use store::{Changed, Event};
@@ -66,7 +67,7 @@ fn container(happened: &ContainerEvent) -> api_types::events::Event {
 }
 
 /// Publishes the changes of an applied log entry.
-pub(crate) fn of_entry(batch: &manager::EventBatch, hub: &EventHub) {
+pub(crate) fn of_entry(manager: &manager::Manager, batch: &manager::EventBatch, hub: &EventHub) {
     let (index, at) = (batch.index, batch.at.0);
     for (position, happened) in batch.events.iter().enumerate() {
         let user = batch.user_of(position);
@@ -74,7 +75,9 @@ pub(crate) fn of_entry(batch: &manager::EventBatch, hub: &EventHub) {
             if let Some(change) = TaskChange::new(old.as_ref(), new.as_ref(), (index, at), user) {
                 hub.publish_task(change);
             }
-        } else if let Some(mut event) = cluster(happened, index, at) {
+        } else if let Some(mut event) =
+            cluster(happened, index, at).or_else(|| relocation(manager, happened, index))
+        {
             let user = user.map(|it| ("user".into(), it.into()));
             event.actor.attributes.extend(user);
             hub.publish(event);
@@ -101,6 +104,36 @@ fn cluster(happened: &Event, index: u64, now: i64) -> Option<api_types::events::
         }
         Event::Task(_) | Event::Cluster(_) | Event::Claim(_) | Event::SiteCertificate(_) => None,
     }
+}
+
+/// The event of a failover or a move. Each manager logs it too, because the leader's host may be the next to fail.
+fn relocation(
+    manager: &manager::Manager,
+    happened: &Event,
+    index: u64,
+) -> Option<api_types::events::Event> {
+    let Event::Claim(Changed {
+        old: Some(old),
+        new: Some(new),
+        ..
+    }) = happened
+    else {
+        return None;
+    };
+    let moved = (old.node != new.node)
+        .then(|| manager.local(|view| view.relocation_of(new).cloned()))??;
+    let (volume, from, to, why, lost) = (
+        &moved.volume,
+        &moved.from,
+        &moved.to,
+        moved.why(),
+        moved.loss(),
+    );
+    match moved.is_failover {
+        true => tracing::warn!(volume, from, to, why, lost, "a volume has failed over"),
+        false => tracing::info!(volume, from, to, why, "a volume has moved"),
+    }
+    Some(of_relocation(&moved, index))
 }
 
 fn volume(happened: &VolumeEvent) -> api_types::events::Event {

@@ -21,6 +21,7 @@ use model::network::Facts;
 use model::reboot::{HostStatus, Order};
 use model::routing::{RouterStatus, RoutingUpdate};
 use model::start::{Answers, Question};
+use model::usage::HostUsage;
 use model::{NodeDescription, NodeId, ServiceId, TaskId};
 use std::io;
 use std::sync::Arc;
@@ -93,6 +94,23 @@ impl Executor for EngineExecutor {
 
     fn disk_nearly_full(&self) -> Option<watch::Receiver<bool>> {
         Some(self.host.disk_space().subscribe())
+    }
+
+    async fn usage(&self) -> Option<HostUsage> {
+        let (engine, root) = (self.tasks.engine().clone(), self.host.settings().data_root);
+        let measure = move || {
+            let disk = nix::sys::statvfs::statvfs(&root).ok();
+            let bytes = |blocks: fn(&nix::sys::statvfs::Statvfs) -> u64| {
+                disk.as_ref()
+                    .map_or(0, |it| blocks(it).saturating_mul(it.fragment_size()))
+            };
+            HostUsage {
+                disk_total: bytes(|it| it.blocks()),
+                disk_available: bytes(|it| it.blocks_available()),
+                ..engine.memory_usage(executor::SERVICE_ID_LABEL, executor::SERVICE_NAME_LABEL)
+            }
+        };
+        isolation::plain::spawn_blocking(measure).await.ok()
     }
 
     fn reboot(&self, order: Option<Order>) -> HostStatus {

@@ -430,7 +430,7 @@ async fn watch_cluster(manager: manager::Manager, hub: EventHub) {
         // Earlier events are not available on this manager.
         hub.begin_after(from - 1);
         let gone = match manager.events_from(from) {
-            Ok(reader) => publish(reader, &hub).await,
+            Ok(reader) => publish(&manager, reader, &hub).await,
             Err(gone) => Some(gone),
         };
         let Some(gone) = gone else { return };
@@ -463,10 +463,14 @@ async fn watch_leader(manager: manager::Manager, hub: EventHub) {
 }
 
 /// Publishes events until some are missed, or until the manager stops, which returns `None`.
-async fn publish(mut reader: EventReader, hub: &EventHub) -> Option<EventsGone> {
+async fn publish(
+    manager: &manager::Manager,
+    mut reader: EventReader,
+    hub: &EventHub,
+) -> Option<EventsGone> {
     loop {
         match reader.next().await {
-            Ok(Some(batch)) => events::of_entry(&batch, hub),
+            Ok(Some(batch)) => events::of_entry(manager, &batch, hub),
             Ok(None) => return None,
             Err(gone) => return Some(gone),
         }

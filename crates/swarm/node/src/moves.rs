@@ -6,6 +6,7 @@ mod older;
 mod receive;
 mod resume;
 mod send;
+mod spares;
 
 pub(crate) use receive::{copied, relay};
 pub(crate) use resume::{CONNECT_LIMIT, Resumption, unreachable};
@@ -15,7 +16,7 @@ use crate::image_copies::Copies;
 use crate::volume_link::{self, Reported, VolumeLink};
 use engine::{Engine, Lease, VolumeMark};
 use model::MoveId;
-use model::volume::moves::{News, Order, Report};
+use model::volume::moves::{Fate, News, Order, Report};
 use model::volume::orders::{Answer, Part};
 use peers::Peers;
 use std::collections::BTreeMap;
@@ -98,12 +99,18 @@ impl Moves {
 
     /// Follows the orders about moves and disposable stacks, and reports this node's copies of volumes. Never returns.
     pub(crate) async fn follow(self) {
-        tokio::join!(self.obey_all(), self.report_copies(), self.obey_disposals());
+        let (obeyed, spares) = tokio::sync::watch::channel(Vec::new());
+        tokio::join!(
+            self.obey_all(obeyed),
+            self.report_copies(),
+            self.obey_disposals(),
+            self.keep_spares(spares)
+        );
     }
 
     /// Carries out each list of orders about moves. A new list waits until the current one is done, because the blocking
     /// thread of an interrupted order would go on, and could undo a later order.
-    async fn obey_all(&self) {
+    async fn obey_all(&self, obeyed: tokio::sync::watch::Sender<Vec<Order>>) {
         let mut orders = self.link.orders();
         let (mut jobs, mut events) = (BTreeMap::<Key, Job>::new(), self.engine.volume_events());
         loop {
@@ -121,6 +128,7 @@ impl Moves {
                     has_failed = true;
                 }
             }
+            obeyed.send_replace(now.clone());
             // Unused temporary copies are deleted only once a leader has sent orders, because until then the moves of an
             // earlier daemon may still resume.
             if is_from_leader
@@ -194,12 +202,20 @@ impl Moves {
                 volume,
                 mark,
                 name,
+                fate,
             } => {
                 let key = Key::new(id, volume.clone());
                 let retire = move |engine: &Engine| {
                     let has_it = engine.volume_mark(&volume)? == VolumeMark::Marked(mark.clone());
                     let was_leased = has_it && engine.leased_volumes()?.contains(&volume);
-                    Ok((engine.retire_volume(&volume, &mark, &name)?, was_leased))
+                    let exists = engine.retire_volume(&volume, &mark, &name)?;
+                    if has_it
+                        && fate != Fate::Kept
+                        && let Err(error) = engine.mark_spare(&name)
+                    {
+                        tracing::warn!(%error, "cannot mark an old copy as spare, so it will not expire");
+                    }
+                    Ok((exists, was_leased))
                 };
                 // The job may still report that this node refused to send the volume. That came too late to stop the move,
                 // so it is dropped.

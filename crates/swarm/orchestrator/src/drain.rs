@@ -7,9 +7,12 @@ use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{Context, updater};
 use model::container::Mount;
 use model::node::DrainConfig;
+use model::reboot::Step;
 use model::service::UpdateOrder;
+use model::task::ReplaceReason;
 use model::{
-    Availability, DesiredState, Node, NodeId, NodeState, ServiceSpec, SlotKey, Task, TaskState,
+    Availability, DesiredState, Feature, Node, NodeId, NodeState, ServiceSpec, SlotKey, Task,
+    TaskState,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -76,13 +79,39 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     }
 }
 
-/// The order in which a slot's tasks are replaced, if a drained node's configuration sets it.
+/// The order in which a slot's tasks are replaced, if a drained node's configuration or a reboot sets it.
 pub(crate) fn order_of(plan: &ServicePlan<'_>, members: &[Member]) -> Option<UpdateOrder> {
     let leaving = members
         .iter()
-        .find(|m| m.is_wanted() && m.placement == PlacementState::Leaving)?;
+        .find(|m| m.is_wanted() && m.placement == PlacementState::Leaving);
+    let Some(leaving) = leaving else {
+        return order_after_reboot(plan, members);
+    };
     let node = plan.node(leaving)?;
     Some(order_on(plan, node, node.spec.drain?))
+}
+
+/// A service's only task moves back after a reboot as it has left: without an outage.
+pub(crate) fn order_after_reboot(
+    plan: &ServicePlan<'_>,
+    members: &[Member],
+) -> Option<UpdateOrder> {
+    let (view, spec) = (plan.view, &plan.service.spec);
+    let is_moved = |m: &Member| {
+        m.is_wanted()
+            && m.task
+                .as_ref()
+                .is_some_and(|it| it.replace == Some(ReplaceReason::Rebalance))
+    };
+    let (run, _) = view
+        .reboots()
+        .current()
+        .filter(|_| spec.replicas() == 1 && view.has(Feature::Weights))?;
+    let starts_first = run.step == Step::Rebalancing
+        && members.iter().any(is_moved)
+        && view.sharing_host(plan.service).is_none()
+        && exclusive_mounts(spec).next().is_none();
+    starts_first.then_some(UpdateOrder::StartFirst)
 }
 
 fn order_on(plan: &ServicePlan<'_>, node: &Node, drain: DrainConfig) -> UpdateOrder {

@@ -58,8 +58,18 @@ kinds! {
         "the host or its daemon restarts";
     RebootSkipped "reboot-skipped" "node" "A host still asks for a reboot after a whole window, or the window cannot reboot it"
         "the host has rebooted or has a `reboot-command`, or the window is removed";
+    DiskLow "disk-low" "disk" "A node's disk is low on space, so its standbys and backups may stop"
+        "the node has space, or its disk is nearly full";
     DiskFull "disk-full" "disk" "A node's disk is nearly full, so it gets no new tasks"
         "the node has space";
+    MemoryKill "memory-kill" "memory" "A host has run out of memory, and its kernel has killed a process of a container"
+        "the host has had no such kill for an hour, or its daemon restarts";
+    MemoryLow "memory-low" "memory" "A host has less than a tenth of its memory left"
+        "the host has more";
+    MemoryShort "memory-short" "memory" "The other hosts lack the memory for the tasks of one that is lost"
+        "the tasks fit without any one host";
+    HostsUneven "hosts-uneven" "memory" "For an hour, one host has had much more to run than another"
+        "a rebalance has evened them out, or could not";
     ClockSkew "clock-skew" "clocks" "A node's clock differs from the leader's by over 10 s"
         "all nodes' clocks agree with the leader's";
     HostSetup "host-setup" "host" "A node cannot set up something that it needs, or its disk has failed"
@@ -198,6 +208,8 @@ kinds! {
         "there are enough standbys";
     StandbyNotInStep "standby-not-in-step" "volumes" "A volume asks for synchronous standbys, and none is in step, or its writers wait for one that is failing"
         "a standby has caught up";
+    HostFailedOver "host-failed-over" "volumes" "Volumes have just failed over from a host"
+        "a quarter of an hour has passed";
     VolumeFailedOver "volume-failed-over" "volumes" "A volume has failed over, and its last writes are only in the old copy"
         "the retired copy is removed";
     VolumeUnprotected "volume-unprotected" "volumes" "A claimed volume has neither a standby nor a backup"
@@ -226,6 +238,7 @@ impl Kind {
                 | Kind::RootCertificate
                 | Kind::UserCertificate
                 | Kind::BackupOverdue
+                | Kind::HostFailedOver
                 | Kind::VolumeFailedOver
         )
     }

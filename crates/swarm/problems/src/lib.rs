@@ -7,11 +7,13 @@
 
 mod addresses;
 mod clocks;
+mod failovers;
 mod hold;
 mod hosts;
 mod jobs;
 mod kind;
 mod labels;
+mod memory;
 mod providers;
 mod reboots;
 mod reports;
@@ -70,6 +72,8 @@ pub struct Facts {
     pub silent: BTreeMap<NodeId, [Vec<NodeId>; 2]>,
     /// What nodes say about their own hosts.
     pub hosts: BTreeMap<NodeId, Arc<HostReport>>,
+    /// What nodes have measured.
+    pub usage: leader::weights::Reports,
     /// The [`skew`] of each node that has one.
     pub skews: BTreeMap<NodeId, i64>,
     /// When the root certificate expires.
@@ -92,6 +96,8 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     for (id, report) in &facts.hosts {
         all.extend(view.node(id).into_iter().flat_map(|it| report.listed(it)));
     }
+    all.extend(memory::of_swarm(view, &facts.usage, now));
+    all.extend(failovers::of_swarm(view, now));
     all.extend(hold::of_swarm(view));
     all.extend(clocks::of_swarm(view, &facts.skews));
     all.extend(reboots::of_swarm(view, &facts.reboots, now));
@@ -153,6 +159,45 @@ pub fn limited(mut problems: Vec<Problem>) -> ProblemList {
     });
     let omitted = (total - problems.len()) as u64;
     ProblemList { problems, omitted }
+}
+
+/// Merges the problems that differ only in their volume, since one cause often affects all volumes of a host.
+pub fn by_cause(all: Vec<Problem>) -> Vec<Problem> {
+    /// From this many on, a list is harder to read than one entry.
+    const MANY: usize = 3;
+    /// The further volumes that an entry names.
+    const MAX_NAMES: usize = 8;
+    let likeness = |it: &Problem| {
+        let general = |text: &str| text.replace(&it.volume, "\0");
+        (!it.volume.is_empty()).then(|| {
+            (
+                it.kind.clone(),
+                it.severity,
+                general(&it.text),
+                general(&it.remedy),
+            )
+        })
+    };
+    let mut volumes = BTreeMap::<_, Vec<String>>::new();
+    for (key, problem) in all.iter().filter_map(|it| Some((likeness(it)?, it))) {
+        volumes.entry(key).or_default().push(problem.volume.clone());
+    }
+    let merged = |mut problem: Problem| {
+        let alike = likeness(&problem).and_then(|it| volumes.get(&it));
+        let Some([first, others @ ..]) = alike.filter(|it| it.len() >= MANY).map(Vec::as_slice)
+        else {
+            return Some(problem);
+        };
+        problem.text += &format!(
+            "; the same holds for {}",
+            others[..others.len().min(MAX_NAMES)].join(", ")
+        );
+        if others.len() > MAX_NAMES {
+            problem.text += &format!(" and {} more", others.len() - MAX_NAMES);
+        }
+        (problem.volume == *first).then_some(problem)
+    };
+    all.into_iter().filter_map(merged).collect()
 }
 
 /// Keeps what a deployer of these stacks may see.

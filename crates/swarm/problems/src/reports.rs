@@ -21,7 +21,8 @@ impl HostReport {
         for it in sent {
             let kind = match it.check.as_str() {
                 // The state tells of it.
-                doctor::Problem::DISK => continue,
+                doctor::Problem::DISK if it.severe => continue,
+                doctor::Problem::DISK => Kind::DiskLow,
                 doctor::Problem::ROUTES => Kind::RouterFailing,
                 doctor::Problem::CERTIFICATES => Kind::NodeCertificate,
                 _ => Kind::HostSetup,

@@ -3,6 +3,7 @@
 use crate::volumes::choice_advice;
 use crate::{Kind, on_host, since};
 use model::problem::Problem;
+use model::volume::moves::Leftover;
 use model::volume::standby::{CopyStatus, Status};
 use model::{Claim, Timestamp};
 use notation::units::human_duration;
@@ -147,10 +148,18 @@ pub(crate) fn of_deferred_sync(view: &Store, claim: &Claim) -> Option<Problem> {
     Some(Kind::StandbyNotInStep.warning(volume, text, remedy))
 }
 
+/// Whether an old copy needs no decision. One that has expired and is still there was changed, or its host is away.
+fn expires(claim: &Claim, old: &Leftover) -> bool {
+    claim.spare(old).is_some_and(|it| !it.is_expired)
+}
+
 /// The old copies from before the last failover, each of which takes as much room as the volume.
 fn of_earlier_copies(claim: &Claim) -> Option<Problem> {
     let last = claim.standbys.as_ref()?.failover.as_ref()?;
-    let earlier = claim.retired.iter().filter(|old| old.id != last.id);
+    let earlier = claim
+        .retired
+        .iter()
+        .filter(|old| old.id != last.id && !expires(claim, old));
     let earlier = earlier.filter(|old| claim.moved.as_ref().is_none_or(|it| it.id != old.id));
     let volume = &claim.volume;
     let names = Vec::from_iter(earlier.map(|old| format!("{} on {}", old.name(volume), old.host)));
@@ -159,7 +168,7 @@ fn of_earlier_copies(claim: &Claim) -> Option<Problem> {
         names.join(", ")
     );
     let remedy = format!(
-        "see 'starling volume copies {volume}', and remove each with 'starling volume rm --node NODE NAME'"
+        "see 'starling volume copies {volume}', and remove them with 'starling volume prune --old-copies {volume}'"
     );
     (!names.is_empty())
         .then(|| Kind::VolumeFailedOver.note(&format!("{volume}/earlier"), text, remedy))
@@ -168,11 +177,18 @@ fn of_earlier_copies(claim: &Claim) -> Option<Problem> {
 /// The problem that reports the last failover. It lasts as long as the former primary's copy, which has any lost writes.
 fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
     let failover = claim.standbys.as_ref()?.failover.as_ref()?;
-    let old = claim.retired.iter().find(|old| old.id == failover.id)?;
+    let old = claim
+        .retired
+        .iter()
+        .find(|old| old.id == failover.id && !expires(claim, old))?;
     let (volume, host, name) = (&claim.volume, &old.host, old.name(&claim.volume));
     let mut removal = format!("run 'starling volume rm --node {host} {name}'");
     if failover.age? == Duration::ZERO {
-        let how = match claim.standbys.as_ref()?.policy.is_sync {
+        // The policy may have changed since, but only a last round or `sync=write` hands over all writes.
+        let how = match claim.standbys.as_ref()?.policy.is_sync
+            || !old.is_handed_over
+            || old.spare.is_some()
+        {
             true => format!("all commits from {host}"),
             false => format!("all writes when {host} shut down"),
         };
@@ -215,7 +231,6 @@ mod tests {
     use super::*;
     use crate::tests::swarm;
     use model::problem::Severity;
-    use model::volume::moves::Leftover;
     use model::volume::standby::{Failover, Member};
 
     const AGE: Option<Duration> = Some(Duration::from_secs(600));
@@ -324,6 +339,7 @@ mod tests {
             host: "w1".into(),
             mark: "t".into(),
             is_handed_over: false,
+            spare: None,
         });
         assert!(of_failover(&claim, Timestamp(0)).unwrap().counts());
         let note = of_failover(&claim, Timestamp(0) + FAILOVER_WARNING).unwrap();

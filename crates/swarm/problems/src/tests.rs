@@ -2,6 +2,7 @@
 
 mod hold;
 mod hosts_and_users;
+mod memory;
 mod releases;
 
 use super::*;

@@ -5,8 +5,9 @@
 //! version, then nodes with fewer tasks of the service, then nodes with fewer tasks in total, then by ID.
 //! A node that has said that the task cannot start there ranks like one with such failures.
 //! Unlike in Docker, a task that is being replaced does not count, or an update could end with all tasks on one node.
-//! Running tasks are never moved; [`rebalance`] and [`gather`] only report which ones should be.
-//! A stack that runs on [one host](OneHost) ranks that above all else.
+//! Running tasks are never moved; [`rebalance`], [`balance`] and [`gather`] only report which ones should be.
+//! A stack that runs on [one host](OneHost) ranks that above all else, except a lack of memory.
+//! A task whose service has a [weight](model::usage) goes to a node with room for that, and among equals to the emptiest.
 //! A task with a claimed volume runs on that volume's node or waits. Its first placement creates the claim.
 //!
 //! [`reconcile`] scans all nodes for each decision. A [`Scheduler`] keeps them indexed between decisions and gives the
@@ -14,6 +15,7 @@
 #![forbid(unsafe_code)]
 
 mod addresses;
+mod balance;
 mod class;
 mod explain;
 mod filter;
@@ -21,6 +23,7 @@ mod index;
 mod journal;
 mod labels;
 mod marks;
+mod memory;
 mod moves;
 mod one_host;
 mod order;
@@ -34,6 +37,8 @@ mod standing;
 mod sync_volumes;
 mod tree;
 
+pub use balance::{Balance, balance};
+pub use memory::{fullness, has_local_data, size_of_task, weight_of};
 pub use moves::{
     Mounter, all_mounters, choose_receiver, incoming_volumes, misfit, misfit_of, mounters,
     tied_volumes,
@@ -163,9 +168,13 @@ impl Scheduler {
     pub fn reconcile(&mut self, ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision {
         let mut decision = Decision::default();
         let mut tasks = Vec::new();
-        let groups = self.groups(ctx, view, dirty, &mut tasks, &mut decision);
+        let mut groups = self.groups(ctx, view, dirty, &mut tasks, &mut decision);
         if groups.is_empty() {
             return decision;
+        }
+        if view.has_weights() {
+            // Small tasks fit into what large ones leave, but not the other way round.
+            groups.sort_by_key(|(service, ..)| std::cmp::Reverse(view.weight(service)));
         }
         let rules = groups.iter().map(|(_, _, rules, _)| rules);
         self.index.follow(view, rules);

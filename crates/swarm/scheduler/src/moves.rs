@@ -30,6 +30,14 @@ pub struct Mounter<'a> {
     demand: Arc<Demand<'a>>,
 }
 
+impl Mounter<'_> {
+    /// The tasks that these slots have all the time, unlike those of a job or of a stopped service.
+    pub fn lasting_tasks(&self) -> u64 {
+        let lasts = !self.service.is_idle() && !self.spec.mode.is_job();
+        self.slots * u64::from(lasts)
+    }
+}
+
 /// The slots that mount one of `volumes`, those without a task first.
 pub fn mounters<'a>(view: &'a Store, volumes: &BTreeSet<String>) -> Vec<Mounter<'a>> {
     let mut found = all_mounters(view);
@@ -217,8 +225,8 @@ pub fn misfit_of(view: &Store, mounters: &[&Mounter<'_>], node: &Node) -> Option
     explained.err()
 }
 
-/// The best of `candidates` for `volumes`: with the fewest incoming volumes and tasks of the same services, then with
-/// the fewest tasks.
+/// The best of `candidates` for `volumes`: with memory for their tasks, then with the fewest incoming volumes and tasks
+/// of the same services, then with the fewest tasks.
 ///
 /// # Errors
 /// Explains why none can run the tasks that mount them, beside those that are already on their way there.
@@ -250,7 +258,10 @@ pub fn choose_receiver<'a>(
         if tried.is_ok() {
             let same: u64 = services.iter().map(|id| view.active_on(id, &node.id)).sum();
             let tasks = view.node_usage(&node.id).active;
-            fitting.push(((same + incoming.len() as u64, tasks, &node.id), node));
+            let lack = view
+                .memory(&node.id)
+                .shortfall(crate::weight_of(view, all.iter().filter(comes)));
+            fitting.push(((lack, same + incoming.len() as u64, tasks, &node.id), node));
         }
     }
     let best = fitting.into_iter().min_by_key(|(rank, _)| *rank);

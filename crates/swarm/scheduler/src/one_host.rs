@@ -5,6 +5,8 @@
 //! needs. Without claims, the host is the one that has most of the tasks.
 
 use crate::filter::{Demand, NodeWithUsage, takes_tasks};
+use crate::memory::{is_half_full, may_have_lacked_memory};
+use crate::place::Awaited;
 use crate::{MAX_SYNC_VOLUMES, asks_for_sync, ports};
 use model::service::UpdateState;
 use model::task::{ReplaceReason, Resources};
@@ -12,7 +14,11 @@ use model::{Change, Claim, Node, NodeId, NodeState, Service, ServiceId, Task, Ta
 use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use store::{Dirty, Store};
+
+/// How long a task takes to reach its usual memory.
+const WARM_UP: Duration = Duration::from_secs(300);
 
 /// The services of a stack that share a host.
 pub struct OneHost<'a> {
@@ -43,7 +49,7 @@ struct Needs<'a> {
 /// What speaks against a node, most important first. The least is the best.
 pub(crate) type Rank = [bool; 5];
 
-fn sum(a: Resources, b: Resources) -> Resources {
+pub(crate) fn sum(a: Resources, b: Resources) -> Resources {
     Resources {
         nano_cpus: a.nano_cpus.saturating_add(b.nano_cpus),
         memory_bytes: a.memory_bytes.saturating_add(b.memory_bytes),
@@ -167,6 +173,11 @@ impl<'a> OneHost<'a> {
                 with_data: with_data.map(|it| &it.id).collect(),
             }
         })
+    }
+
+    /// The services without volumes.
+    pub fn followers(&self) -> &[&'a Service] {
+        &self.followers
     }
 
     pub(crate) fn has_volume(&self, name: &str) -> bool {
@@ -293,20 +304,49 @@ impl<'a> OneHost<'a> {
     }
 }
 
+/// Whether the task replaces one that `host` may have killed for lack of memory, and has yet to show what it needs.
+fn has_just_fled(view: &Store, task: &Task, host: &Node) -> bool {
+    let slot = view.tasks_in_slot(&task.service, &task.slot_key());
+    let there = slot.iter().rfind(|it| it.placed_on() == Some(&host.id));
+    there.is_some_and(|it| may_have_lacked_memory(it))
+        && is_half_full(view.memory(&host.id), view.weight(&task.service))
+        && (task.running_at).is_none_or(|at| view.time() < at + WARM_UP)
+}
+
 /// Marks the followers for replacement that run apart from their stacks, and that could run with them.
 pub fn gather(view: &Store, dirty: &Dirty) -> Vec<Change> {
     let all = dirty.everything || dirty.cluster || dirty.room || !dirty.nodes.is_empty();
     let is_dirty = |stack: &&str| {
         all || (view.services_sharing_host(stack)).any(|it| dirty.services.contains(&it.id))
     };
-    let mut changes = Vec::new();
+    let (mut changes, mut coming) = (Vec::new(), BTreeMap::<_, u64>::new());
+    let awaited = OnceCell::new();
     for name in view.stacks_on_one_host().filter(is_dirty) {
         let stack = OneHost::of(view, name);
         let Some(host) = stack.host() else {
             continue;
         };
         let strays = stack.strays(host).into_iter();
-        let movable = strays.filter(|(service, _)| stack.has_place(service, host));
+        let movable = strays.filter(|(service, task)| {
+            stack.has_place(service, host) && !has_just_fled(view, task, host)
+        });
+        // All that are to come must fit together, or the last would be replaced for nothing.
+        let movable = movable.filter(|(service, _)| {
+            let (weight, earlier) = (
+                view.weight(&service.id),
+                coming.entry(&host.id).or_default(),
+            );
+            let kept = || {
+                awaited
+                    .get_or_init(|| Awaited::of(view))
+                    .on(&host.id)
+                    .weight
+            };
+            let fits =
+                weight == 0 || view.memory(&host.id).shortfall(*earlier + weight + kept()) == 0;
+            *earlier += weight * u64::from(fits);
+            fits
+        });
         changes.extend(movable.map(|(_, task)| Change::SetReplace {
             id: task.id.clone(),
             reason: Some(ReplaceReason::Rebalance),

@@ -1,8 +1,13 @@
 //! Places the groups of tasks one at a time.
 
+mod awaited;
 mod stacks;
 mod tied;
 mod unclaimed;
+mod weights;
+
+pub(crate) use awaited::Awaited;
+pub(crate) use weights::Weigher;
 
 use crate::class::HostNo;
 use crate::explain::{Reasons, describe_rejections, refusal};
@@ -17,7 +22,7 @@ use model::task::GenericResource;
 use model::{
     Change, Claim, Node, NodeId, Service, ServiceId, Task, TaskState, TaskStatus, Timestamp,
 };
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::Store;
@@ -62,6 +67,9 @@ pub(crate) struct Placer<'a> {
     shared: RefCell<BTreeMap<String, [Option<&'a Node>; 2]>>,
     /// The stacks on one host that have had a task to place, by name.
     stacks: BTreeMap<&'a str, OneHost<'a>>,
+    /// The weights that this decision has placed on each host.
+    added: BTreeMap<HostNo, u64>,
+    awaited: OnceCell<Awaited>,
     pub(crate) changes: Vec<Change>,
     /// The services with tied tasks that did not fit into this decision.
     pub(crate) postponed: Vec<ServiceId>,
@@ -88,6 +96,8 @@ impl<'a> Placer<'a> {
             sync_volumes: None,
             shared: RefCell::default(),
             stacks: BTreeMap::new(),
+            added: BTreeMap::new(),
+            awaited: OnceCell::new(),
             changes: Vec::new(),
             postponed: Vec::new(),
         }
@@ -105,20 +115,25 @@ impl<'a> Placer<'a> {
         let demand = Demand::with(&first.spec, first.endpoint.as_ref(), group.rules.clone());
         let (mut tied, mut free) = (Vec::new(), Vec::new());
         let (mut before, mut volumes) = (None::<&Task>, Arc::default());
+        let compares_hosts = self.compares_hosts(group.service, &demand);
         for &task in group.tasks {
             if !before.is_some_and(|other| self.view.share_volumes(other, task)) {
                 volumes = self.tying_volumes(task);
             }
             before = Some(task);
             let stack = self.stack_of(task, &volumes);
-            match self.ties(task, &volumes, stack) {
+            match self.ties(task, &volumes, stack, compares_hosts) {
                 Some(ties) => tied.push(ties),
                 None if task.node.is_some() => self.place_bound(task, &demand),
                 None => free.push(task),
             }
         }
         if !free.is_empty() {
-            self.place_free(group, &demand, &free);
+            let left = self.place_free(group, &demand, &free);
+            tied.extend(
+                left.iter()
+                    .filter_map(|it| self.ties(it, &Arc::default(), None, true)),
+            );
         }
         // Place these last, because the claims that they create were unknown when the others were classified as free.
         if !tied.is_empty() {
@@ -126,12 +141,19 @@ impl<'a> Placer<'a> {
         }
     }
 
-    fn place_free(&mut self, group: &Group<'a>, demand: &Demand<'_>, tasks: &[&Arc<Task>]) {
-        let mut left = tasks.iter();
+    /// Returns the tasks for which it has found no host with the memory. Some of those may run without it.
+    fn place_free<'t>(
+        &mut self,
+        group: &Group<'a>,
+        demand: &Demand<'_>,
+        tasks: &'t [&'a Arc<Task>],
+    ) -> &'t [&'a Arc<Task>] {
         if let Some(text) = self.memory.reasons.known(self.index, demand) {
             let text = text.to_owned();
-            return left.for_each(|task| self.set_error(task, &text));
+            tasks.iter().for_each(|task| self.set_error(task, &text));
+            return &[];
         }
+        let weigher = self.weigher(group.service);
         let shape = self.index.shape(demand);
         let past = GroupHistory {
             view: self.view,
@@ -143,24 +165,30 @@ impl<'a> Placer<'a> {
         let version = group.spec_version;
         let (ranking, others) = rank(memory, self.index, &shape, demand, &past, version);
         let mut search = Search::new(self.view, self.index, demand, &shape, ranking, others);
-        let mut given_to = Vec::new();
-        let mut unplaced = None;
-        for task in left.by_ref() {
-            let Some((host, given)) = search.next() else {
-                unplaced = Some(task);
-                break;
-            };
+        search.weigher = weigher.as_ref();
+        let (mut given_to, mut left) = (Vec::new(), tasks);
+        while let [task, rest @ ..] = left
+            && let Some((host, given)) = search.next()
+        {
+            left = rest;
             if !given.is_empty() {
                 given_to.push((host.position.host, given.clone()));
             }
             let change = assign(task, &host.node, given, self.now);
             self.changes.push(change);
         }
+        let has_lacked_memory = search.has_lacked_memory.get();
         let taken = search.into_taken();
         self.count(demand, &taken, &given_to);
-        if let Some(first) = unplaced {
-            self.explain(group, demand, std::iter::once(first).chain(left));
+        if has_lacked_memory {
+            // The search has dropped the hosts without memory, and no change of a weight would bring them back.
+            self.memory.ranking_cache.forget(group.service, version);
+            return left;
         }
+        if !left.is_empty() {
+            self.explain(group, demand, left.iter());
+        }
+        &[]
     }
 
     /// Adds the placements to the index.
@@ -170,7 +198,11 @@ impl<'a> Placer<'a> {
         taken: &[(HostNo, u32)],
         given: &[(HostNo, Vec<GenericResource>)],
     ) {
+        let weight = self.last.map_or(0, |service| self.view.weight(service));
         for (no, tasks) in taken {
+            if weight > 0 {
+                *self.added.entry(*no).or_default() += weight * u64::from(*tasks);
+            }
             self.index.take(*no, demand.asked, u64::from(*tasks));
             self.index.take_ports(*no, &demand.ports);
             *self.placed.entry(*no).or_default() += tasks;

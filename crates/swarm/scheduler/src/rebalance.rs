@@ -1,14 +1,16 @@
 //! Finds the running tasks to move so that each service is spread as if it were scheduled now.
 
 use crate::filter::{Demand, NodeWithUsage, takes_tasks};
+use crate::has_local_data;
 use crate::labels::LabelKey;
+use crate::one_host::sum;
 use crate::place::failing_nodes;
 use crate::ports;
 use model::task::Resources;
-use model::{Mode, Node, NodeId, Service, ServiceId, Task, TaskId, TaskState, Timestamp};
+use model::{Feature, Mode, Node, NodeId, Service, ServiceId, Task, TaskId, TaskState, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use store::{Store, Usage};
+use store::Store;
 
 /// The smallest difference in task count between sibling branches or nodes that a move can reduce.
 const UNEVEN: u64 = 2;
@@ -27,12 +29,19 @@ struct Host<'a> {
 }
 
 /// The resources and tasks that the moves chosen so far add to each node, across all services.
-type IncomingLoad<'a> = BTreeMap<&'a NodeId, (Resources, u64)>;
+type IncomingLoad<'a> = BTreeMap<&'a NodeId, Incoming>;
+
+#[derive(Clone, Copy, Default)]
+struct Incoming {
+    reserved: Resources,
+    tasks: u64,
+    weight: u64,
+}
 
 /// Returns at most `limit` moves, as (task, source, destination), that spread each of `services` evenly over its
 /// eligible nodes. Afterwards, sibling preference branches and the nodes of a branch differ by at most one task, as far
 /// as filters and capacity allow, and no move is redundant. Only running tasks of replicated services move, except
-/// those that have a claim or are already marked for replacement. A node must have room for incoming tasks before any
+/// those that have data on their host or are already marked for replacement. A node must have room for incoming tasks before any
 /// task leaves it. Nodes where the service keeps failing get no tasks: the scheduler would place the task elsewhere,
 /// and the next call would propose the same move again.
 pub fn rebalance(
@@ -67,7 +76,9 @@ fn rebalance_one<'a>(
     let labels = LabelKey::spread_keys(service.spec.task.placement.as_ref());
     // A service that is held or has canaries would be placed by a template that its tasks do not have yet.
     let waits = service.hold.is_some() || service.canary.is_some();
-    let movable = matches!(service.spec.mode, Mode::Replicated { .. }) && !waits;
+    let movable = matches!(service.spec.mode, Mode::Replicated { .. })
+        && !waits
+        && !(view.has(Feature::Weights) && has_local_data(service));
     if !movable || is_even(view, service, &labels) {
         return;
     }
@@ -85,16 +96,16 @@ fn rebalance_one<'a>(
         let target = &mut hosts[to];
         target.of_service += 1;
         target.in_all += 1;
-        let (reserved, tasks) = coming.entry(&target.node.id).or_default();
-        reserved.nano_cpus += demand.asked.nano_cpus;
-        reserved.memory_bytes += demand.asked.memory_bytes;
-        *tasks += 1;
+        let incoming = coming.entry(&target.node.id).or_default();
+        incoming.reserved = sum(incoming.reserved, demand.asked);
+        incoming.tasks += 1;
+        incoming.weight += view.weight(&service.id);
         moves.push((
             task.id.clone(),
             hosts[from].node.id.clone(),
             hosts[to].node.id.clone(),
         ));
-        hosts[to].takes = takes(view, &demand, &hosts[to], coming);
+        hosts[to].takes = takes(view, service, &demand, &hosts[to], coming);
     }
 }
 
@@ -112,7 +123,7 @@ fn hosts<'a>(
     coming: &IncomingLoad<'_>,
 ) -> Vec<Host<'a>> {
     let host = |node: &'a Arc<Node>| {
-        let more = coming.get(&node.id).map_or(0, |(_, tasks)| *tasks);
+        let more = coming.get(&node.id).map_or(0, |it| it.tasks);
         Host {
             node,
             path: labels.iter().map(|label| label.value(node)).collect(),
@@ -126,7 +137,7 @@ fn hosts<'a>(
     let failing: BTreeSet<&NodeId> =
         failing_nodes(view, &service.id, service.spec_version, now).collect();
     for host in &mut hosts {
-        host.takes = !failing.contains(&host.node.id) && takes(view, demand, host, coming);
+        host.takes = !failing.contains(&host.node.id) && takes(view, service, demand, host, coming);
     }
     let tasks: u64 = hosts.iter().map(|h| h.of_service).sum();
     keep_best_empty(&mut hosts, usize::try_from(tasks).unwrap_or(usize::MAX));
@@ -188,21 +199,26 @@ fn keep_best_empty(hosts: &mut Vec<Host<'_>>, tasks: usize) {
     hosts.retain(|_| keep.next().unwrap_or(false));
 }
 
-fn takes(view: &Store, demand: &Demand<'_>, host: &Host<'_>, coming: &IncomingLoad<'_>) -> bool {
-    let id = &host.node.id;
-    let Usage { mut reserved, .. } = view.node_usage(id);
-    let (more, tasks) = coming.get(id).copied().unwrap_or_default();
-    reserved.nano_cpus += more.nano_cpus;
-    reserved.memory_bytes += more.memory_bytes;
+fn takes(
+    view: &Store,
+    service: &Service,
+    demand: &Demand<'_>,
+    host: &Host<'_>,
+    coming: &IncomingLoad<'_>,
+) -> bool {
+    let (id, weight) = (&host.node.id, view.weight(&service.id));
+    let incoming = coming.get(id).copied().unwrap_or_default();
     let seen = NodeWithUsage {
         node: host.node,
-        reserved,
+        reserved: sum(view.node_usage(id).reserved, incoming.reserved),
         generic: view.generic_use(id),
         of_service: host.of_service,
         ports_taken: ports::taken(view, id, &demand.ports),
     };
     // A task's generic resources are only known once it is placed, so allow only one incoming task.
-    demand.refused_by(&seen).is_none() && (demand.generic.is_empty() || tasks == 0)
+    demand.refused_by(&seen).is_none()
+        && (demand.generic.is_empty() || incoming.tasks == 0)
+        && (weight == 0 || view.memory(id).shortfall(incoming.weight + weight) == 0)
 }
 
 /// The most useful move among hosts that share the values of the first `level` labels.

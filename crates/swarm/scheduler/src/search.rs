@@ -8,9 +8,11 @@
 use crate::class::{ClassPosition, HostNo};
 use crate::filter::Demand;
 use crate::index::{Host, Index};
+use crate::place::Weigher;
 use crate::ranking::{Ranking, rank_of};
 use crate::tree::{PoolNo, Rank, Shape};
 use model::task::{GenericResource, Resources};
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::ops::Bound;
 use store::{GenericUse, Store};
@@ -30,6 +32,10 @@ pub(crate) struct Search<'a> {
     last: Option<(PoolNo, Rank)>,
     /// Hosts that got tasks.
     took: Vec<HostNo>,
+    /// Present if the tasks have a weight.
+    pub(crate) weigher: Option<&'a Weigher>,
+    /// Whether a host was skipped only for its memory.
+    pub(crate) has_lacked_memory: Cell<bool>,
 }
 
 /// An iterator over the hosts of a class, least loaded first. It includes individually ranked hosts, which are skipped.
@@ -96,6 +102,8 @@ impl<'a> Search<'a> {
             generic: BTreeMap::new(),
             last: None,
             took: Vec::new(),
+            weigher: None,
+            has_lacked_memory: Cell::new(false),
         }
     }
 
@@ -161,6 +169,12 @@ impl<'a> Search<'a> {
         (ports.is_empty() || tasks == 0 && !self.index.ports_taken(self.view, no, ports))
             && store::leaves_room(host.has, reserved, self.demand.asked)
             && (self.demand.generic.is_empty() || self.claim(no, host).is_some())
+            && self.weigher.is_none_or(|weigher| {
+                let fits = weigher.fits(self.view.memory(&host.node.id), no, tasks);
+                self.has_lacked_memory
+                    .set(self.has_lacked_memory.get() || !fits);
+                fits
+            })
     }
 
     fn claim(&self, no: HostNo, host: &Host) -> Option<Vec<GenericResource>> {

@@ -242,6 +242,10 @@ impl RankingCache {
         &mut cached.expect("a ranking that is kept").ranking
     }
 
+    pub(crate) fn forget(&mut self, service: &ServiceId, spec_version: u64) {
+        self.all.remove(&(service.clone(), spec_version));
+    }
+
     /// Evicts the least recently used rankings, so that one more fits within `limit`.
     fn make_room(&mut self, limit: usize) {
         while self.all.len() >= limit.max(1) {

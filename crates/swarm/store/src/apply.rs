@@ -116,8 +116,10 @@ impl Store {
             let written = created.filter(|_| !is_of_stack).unwrap_or(Written::Done);
             self.requests.insert(AppliedRequest { id, written });
         }
+        self.note_loads(events);
         for change in &proposal.changes {
             match change {
+                Change::SetWeights(weights) => self.set_weights(weights),
                 Change::RaiseFormat { format } => self.format = self.format.max(*format),
                 Change::ClampTimes => self.failures.clamp_times(proposal.at),
                 _ => {}
@@ -126,6 +128,7 @@ impl Store {
         for event in events {
             self.touched.note(self.index, event);
             self.note_size(event);
+            self.note_relocation(proposal, event);
             match event {
                 Event::Task(Changed {
                     old: Some(old),
@@ -244,7 +247,10 @@ impl Run<'_> {
                 Ok(())
             }
             // These are not objects; see `Store::remember`.
-            Change::RaiseFormat { .. } | Change::Audit(_) => Ok(()),
+            Change::RaiseFormat { .. }
+            | Change::Audit(_)
+            | Change::SetWeights(_)
+            | Change::ExplainFailover(_) => Ok(()),
         }
     }
 

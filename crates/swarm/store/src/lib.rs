@@ -25,6 +25,7 @@ mod local_volumes;
 mod named_volumes;
 mod object;
 mod read;
+mod relocations;
 mod removed;
 mod requests;
 mod routes;
@@ -36,6 +37,7 @@ mod tables;
 mod touched;
 mod usage;
 mod volume_users;
+mod weights;
 
 pub use apply::Applied;
 pub use budget::Budget;
@@ -56,6 +58,7 @@ pub use size::{MAX_STATE_BYTES, hashed as hashed_size, spec as spec_size};
 pub use starts::Survey;
 pub use touched::MAX_TOUCHED;
 pub use usage::{GenericUse, Usage, fits, leaves_room};
+pub use weights::Memory;
 
 use failures::Failures;
 use model::audit::{AuditLog, AuditRecord};
@@ -74,6 +77,8 @@ pub struct Store {
     requests: Requests,
     audit: AuditLog,
     failures: Failures,
+    weights: weights::WeightTable,
+    relocations: relocations::History,
     touched: Touched,
     removed: Removed,
     time: Timestamp,

@@ -23,6 +23,8 @@ impl Store {
             requests: self.requests.iter().cloned().collect(),
             audit: self.audit.records(),
             failures: self.failures.iter().collect(),
+            weights: self.weights.stored.clone(),
+            relocations: self.relocations().cloned().collect(),
             removed: self.removed.iter().collect(),
             time: self.time,
             format: self.format,
@@ -74,6 +76,8 @@ impl Store {
         for failures in snapshot.failures {
             store.failures.restore(failures);
         }
+        store.set_weights(&snapshot.weights);
+        store.relocations = Arc::new(snapshot.relocations.into());
         for removed in snapshot.removed {
             store.removed.restore(removed);
         }

@@ -5,7 +5,7 @@ pub mod formats;
 
 use crate::DecodeError;
 use crate::convert::Wire;
-use crate::convert::rules::Required;
+use crate::convert::rules::{OmitDefault, Required, Rule};
 use crate::pb::log::{self as pb, applied_request::Written as Created};
 use crate::template::{Reader, Writer};
 use model::change::RequestId;
@@ -108,6 +108,8 @@ pub fn encode_snapshot(snapshot: &Snapshot) -> Vec<u8> {
         requests: snapshot.requests.to_wire(),
         audit: snapshot.audit.to_wire(),
         failures: snapshot.failures.to_wire(),
+        weights: OmitDefault.write(&snapshot.weights),
+        relocations: snapshot.relocations.to_wire(),
         removed: snapshot.removed.to_wire(),
         time: Some(snapshot.time.0),
         raised_format: snapshot.format,
@@ -142,6 +144,8 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Snapshot, DecodeError> {
         requests: Wire::from_wire(message.requests)?,
         audit: Wire::from_wire(message.audit)?,
         failures: Wire::from_wire(message.failures)?,
+        weights: OmitDefault.read(message.weights)?,
+        relocations: Wire::from_wire(message.relocations)?,
         removed: Wire::from_wire(message.removed)?,
         time: message.time.map(Timestamp).unwrap_or_default(),
         format: message.raised_format,

@@ -8,15 +8,21 @@ use crate::pb::objects::{self, move_change};
 use crate::pb::volume_moves::{self as pb, order, report};
 use model::MoveId;
 use model::volume::moves::{
-    Image, Leftover, Move, MoveChange, News, Order, Pass, Progress, Report, Source, Undone,
+    Fate, Image, Leftover, Move, MoveChange, News, Order, Pass, Progress, Report, Source, Spare,
+    Undone,
 };
+use model::volume::relocation::{FailoverCause, Relocation, SuggestedMove};
 use std::sync::Arc;
 
 messages! {
     Move = objects::VolumeMove { id, receiver = target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error, fault, undoes }
     Undone = objects::UndoneMove { id, node, error }
     Progress = objects::MoveProgress { bytes = received, total, checked }
-    Leftover = objects::MoveLeftover { id, node, host, mark, is_handed_over }
+    Leftover = objects::MoveLeftover { id, node, host, mark, is_handed_over, spare }
+    Spare = objects::SpareCopy { since, of, is_expired }
+    Relocation = objects::Relocation { id, volume, stack, at, from, to, is_failover, cause, error, stopped_at, pause, age, has_all_writes }
+    FailoverCause = objects::FailoverCause { id, cause, error, stopped_at }
+    SuggestedMove = crate::pb::control::SuggestedMove { volumes, from, to }
     Image = pb::Image { reference, id, registry_auth }
 }
 
@@ -79,6 +85,7 @@ impl Wire<objects::MoveChange> for MoveChange {
                     }),
                 )
             }
+            MoveChange::Expire { id, volume } => (id, Kind::Expire(volume.clone())),
             MoveChange::Forget { id, volume } => (id, Kind::Forget(volume.clone())),
         };
         objects::MoveChange {
@@ -118,6 +125,7 @@ impl Wire<objects::MoveChange> for MoveChange {
                 receiver: it.target.into(),
                 undone: Wire::from_wire(need("the move that is undone", it.undone)?)?,
             },
+            Kind::Expire(volume) => MoveChange::Expire { id, volume },
             Kind::Forget(volume) => MoveChange::Forget { id, volume },
         })
     }
@@ -163,9 +171,14 @@ impl Wire<pb::Order> for Order {
                 volume,
                 mark,
                 name,
+                fate,
             } => {
-                let (mark, name) = (mark.clone(), name.clone());
-                let retire = pb::RetireOrder { mark, name };
+                let retire = pb::RetireOrder {
+                    mark: mark.clone(),
+                    name: name.clone(),
+                    is_spare: *fate != Fate::Kept,
+                    is_expired: *fate == Fate::Expired,
+                };
                 (id.as_str(), volume, Kind::Retire(retire))
             }
         };
@@ -211,6 +224,11 @@ impl Wire<pb::Order> for Order {
                 volume,
                 mark: it.mark,
                 name: it.name,
+                fate: match (it.is_spare, it.is_expired) {
+                    (false, _) => Fate::Kept,
+                    (true, false) => Fate::Spare,
+                    (true, true) => Fate::Expired,
+                },
             },
         })
     }

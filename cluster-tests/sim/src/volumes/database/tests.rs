@@ -30,6 +30,7 @@ const EVENTS: &[&str] = &[
     "deleted an unwanted standby",
     "discarded",
     "ended a failover",
+    "expired",
     "failover failed",
     "paused",
     "granted by a standby",

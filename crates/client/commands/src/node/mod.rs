@@ -3,6 +3,7 @@
 mod drain;
 mod pretty;
 mod reboot;
+mod usage;
 
 use crate::parse::lists::label;
 use crate::plan::PlanFlags;
@@ -30,8 +31,16 @@ const LAYOUT: Layout = Layout {
         ("ManagerStatus", "MANAGER STATUS"),
         ("EngineVersion", "ENGINE VERSION"),
         ("TLSStatus", "TLS STATUS"),
+        ("Memory", "MEMORY"),
+        ("Disk", "DISK"),
+        ("Largest", "LARGEST"),
     ],
     table: r"{{.ID}} {{if .Self}}*{{else}} {{end}}\t{{.Hostname}}\t{{.Status}}\t{{.Availability}}\t{{.ManagerStatus}}\t{{.EngineVersion}}",
+};
+
+const WITH_USAGE: Layout = Layout {
+    table: r"{{.Hostname}}\t{{.Status}}\t{{.Availability}}\t{{.Memory}}\t{{.Disk}}\t{{.Largest}}",
+    ..LAYOUT
 };
 
 /// The subcommands for nodes.
@@ -76,6 +85,9 @@ pub struct ListArgs {
     /// Filter by id=, name=, label=, node.label=, membership= or role=
     #[arg(short, long, value_name = "NAME=VALUE")]
     pub filter: Vec<String>,
+    /// Show the memory and disk in use, with the fields Memory, Disk and Largest
+    #[arg(long, conflicts_with = "quiet")]
+    pub usage: bool,
     #[command(flatten)]
     pub(crate) format: Format,
 }
@@ -251,10 +263,21 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
         session.client.get("/info", &[]).await?
     };
     nodes.sort_by(|a, b| natural_order(&a.description.hostname, &b.description.hostname));
+    let mut rows = Vec::from_iter(nodes.iter().map(|node| node_row(node, &info)));
+    // Other formats get no new field, so that `json` stays as it is.
+    if args.usage
+        || args
+            .format
+            .format
+            .as_deref()
+            .is_some_and(usage::is_named_in)
+    {
+        usage::add(session, nodes.iter().zip(&mut rows)).await?;
+    }
     args.format.write(
         session,
-        &LAYOUT,
-        nodes.iter().map(|node| node_row(node, &info)).collect(),
+        if args.usage { &WITH_USAGE } else { &LAYOUT },
+        rows,
     )?;
     if session.console.terminal && args.format.is_table() {
         for line in absences(&nodes) {

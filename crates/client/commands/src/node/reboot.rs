@@ -171,9 +171,15 @@ async fn wait(session: &mut Session, id: &str) -> Result<()> {
         }
     };
     match run.queue.first() {
-        None => session
-            .console
-            .line(format!("rebooted {}", run.done.join(", "))),
+        None => {
+            session
+                .console
+                .line(format!("rebooted {}", run.done.join(", ")))?;
+            if !run.reason.is_empty() {
+                session.console.line_err(&run.reason);
+            }
+            Ok(())
+        }
         Some(host) if run.step == "failed" => Err(Error::Failed(format!(
             "the reboots have stopped at {host}: {}",
             run.reason

@@ -4,6 +4,8 @@ use super::progress::{self, Wait};
 use super::update;
 use crate::parse::flag;
 use crate::resolver::Resolver;
+use crate::volume::moves::MoveArgs;
+use api_types::hosts::SuggestedMove;
 use api_types::service::Service;
 use api_types::starling::{
     Change, Move, RebalanceRequest, RebalanceResponse, RestartRequest, Stopped,
@@ -48,6 +50,9 @@ pub struct RebalanceArgs {
     /// Service names or IDs (default: all)
     #[arg(value_name = "SERVICE")]
     pub services: Vec<String>,
+    /// Also move stacks and services with their volumes, one at a time, each with a short pause
+    #[arg(long, conflicts_with = "detach")]
+    pub move_volumes: bool,
     /// Only show which tasks would move
     #[arg(long)]
     pub dry_run: bool,
@@ -170,17 +175,37 @@ pub(super) async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Re
     for name in &args.services {
         request.services.push(update::read(session, name).await?.id);
     }
+    let named = Vec::from_iter(request.services.iter().map(|id| ("service", id.as_str())));
+    let suggested = crate::get_since_0_7(session, "/swarm/balance", &named, "--move-volumes").await;
+    // Without the option, they serve only for a hint, which a deployer or an older swarm does without.
+    let volumes: Vec<SuggestedMove> = if args.move_volumes {
+        suggested?
+    } else {
+        suggested.unwrap_or_default()
+    };
     let query: &[(&str, &str)] = if args.dry_run { &[DRY_RUN] } else { &[] };
     let answer: RebalanceResponse = session
         .client
         .post_json("/services/rebalance", query, Some(&request))
         .await?;
-    if answer.moves.is_empty() {
+    let (volumes, hint) = match args.move_volumes {
+        true => (volumes, None),
+        false => (
+            Vec::new(),
+            volumes
+                .first()
+                .map(|_| "Moving volumes would even out the hosts further: add --move-volumes."),
+        ),
+    };
+    if let Some(hint) = hint {
+        session.console.line_err(hint);
+    }
+    if answer.moves.is_empty() && volumes.is_empty() {
         return session
             .console
             .line("Nothing to move: the tasks are spread as evenly as they can be.");
     }
-    let table = moves(session, &answer.moves).await?;
+    let table = moves(session, &answer.moves, &volumes).await?;
     session.console.write(table.as_bytes())?;
     if args.dry_run {
         return session.console.line("Nothing was moved.");
@@ -196,10 +221,23 @@ pub(super) async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Re
         let tasks = leaving.remove(name).unwrap_or_default();
         Ok(Some(Wait::new(name, args.wait.quiet).replacing(tasks)))
     };
-    each(session, &names, &args.wait, moving, progress::wait).await
+    each(session, &names, &args.wait, moving, progress::wait).await?;
+    for (name, to) in volumes
+        .iter()
+        .filter_map(|it| Some((it.volumes.first()?, &it.to_node_id)))
+    {
+        let node = Some(to.clone());
+        let args = MoveArgs {
+            name: name.clone(),
+            node,
+            ..MoveArgs::default()
+        };
+        crate::volume::moves::run(session, &args).await?;
+    }
+    Ok(())
 }
 
-async fn moves(session: &Session, moves: &[Move]) -> Result<String> {
+async fn moves(session: &Session, moves: &[Move], volumes: &[SuggestedMove]) -> Result<String> {
     let mut resolver = Resolver::new(false);
     let mut text = "TASK\tID\tFROM\tTO\n".to_owned();
     for one in moves {
@@ -212,7 +250,17 @@ async fn moves(session: &Session, moves: &[Move]) -> Result<String> {
             short_id(&one.task_id)
         ));
     }
-    Ok(align(&text))
+    let mut of_volumes = "VOLUMES\tFROM\tTO\n".to_owned();
+    for one in volumes {
+        let from = resolver.node(session, &one.from_node_id).await?;
+        let to = resolver.node(session, &one.to_node_id).await?;
+        of_volumes += &format!("{}\t{from}\t{to}\n", one.volumes.join(", "));
+    }
+    let tables = [(moves.len(), text), (volumes.len(), of_volumes)].into_iter();
+    Ok(tables
+        .filter(|(rows, _)| *rows > 0)
+        .map(|(_, it)| align(&it))
+        .collect())
 }
 
 /// Updates all services first and then waits for each, so that an interrupted wait does not leave some unchanged. A

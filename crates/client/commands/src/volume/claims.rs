@@ -86,9 +86,13 @@ pub(super) async fn leave_silent_host(session: &mut Session) {
     }
 }
 
-/// The note that says how to remove retired copies. They are not removed automatically, because one may have the only good data.
+/// The note that says how to remove the retired copies that do not expire, because one may have the only good data.
 pub(super) fn retired(ours: &StarlingVolumeList) -> Option<String> {
-    let copies = Vec::from_iter(ours.copies.iter().filter(|it| it.state == "retired"));
+    let copies = Vec::from_iter(
+        ours.copies
+            .iter()
+            .filter(|it| it.state == "retired" && it.expires_at.is_none()),
+    );
     let largest = copies.iter().max_by_key(|it| it.size)?;
     let bytes = (copies.iter()).fold(0, |sum: i64, it| sum.saturating_add(it.size.max(0)));
     let size = (bytes > 0).then(|| format!(", with {}", human_size(bytes, SIZE_DIGITS)));

@@ -5,7 +5,9 @@ pub mod backup;
 mod claim;
 pub(crate) mod claims;
 mod copies;
+mod history;
 pub mod moves;
+mod old_copies;
 mod standbys;
 pub(crate) mod subtree;
 
@@ -80,13 +82,18 @@ pub enum VolumeCommand {
         #[command(subcommand)]
         command: backup::BackupCommand,
     },
-    /// Remove unused local volumes
+    /// Remove unused local volumes, or the old copies of claimed volumes
     Prune(PruneArgs),
     /// List a volume's current copy, standbys, old copies and backups
     #[command(
         after_help = "Run this on a manager, or on a host without a swarm. 'volume use' chooses one.\n\nExample:\n  starling volume copies data"
     )]
     Copies(copies::CopiesArgs),
+    /// List the failovers and moves of volumes, with their causes, pauses and losses
+    #[command(
+        after_help = "Run this on a manager. The swarm keeps the last 2,000.\n\nExamples:\n  starling volume history\n  starling volume history shop_data"
+    )]
+    History(history::HistoryArgs),
     /// Make a standby, an old copy or a backup the volume's data; the present data is kept
     #[command(
         after_help = "Run this on a manager, or on a host without a swarm. It says what will be lost,\nstops and starts the volume's services if it must, and waits until they run.\nThe replaced data stays as an old copy, so you can go back.\n\nExamples:\n  starling volume use --dry-run data backup:4f2a91c3\n  starling volume use --force data w2:standby"
@@ -186,6 +193,12 @@ pub struct PruneArgs {
     /// Do not prompt for confirmation
     #[arg(short, long)]
     pub force: bool,
+    /// From a manager, remove the old copies that failovers, moves and restores have left on all hosts
+    #[arg(long, conflicts_with_all = ["all", "filter"])]
+    pub old_copies: bool,
+    /// With --old-copies, only those of these volumes
+    #[arg(value_name = "VOLUME", requires = "old_copies")]
+    pub volumes: Vec<String>,
 }
 
 /// Runs the subcommand.
@@ -230,7 +243,11 @@ pub fn run<'a>(session: &'a mut Session, command: &'a VolumeCommand) -> BoxedFut
                     })
                     .await
             }
-            VolumeCommand::Prune(args) => prune(session, args).await,
+            VolumeCommand::Prune(args) => match args.old_copies {
+                true => old_copies::prune(session, &args.volumes, args.force).await,
+                false => prune(session, args).await,
+            },
+            VolumeCommand::History(args) => history::list(session, args).await,
             VolumeCommand::Copies(args) => copies::list(session, args).await,
             VolumeCommand::Use(args) => copies::use_copy(session, args).await,
             VolumeCommand::Move(args) => moves::run(session, args).await,

@@ -154,3 +154,43 @@ async fn only_an_unmarked_retired_copy_whose_data_a_synchronous_standby_has_is_r
         assert_eq!(file(&host, name).exists(), !is_removed, "{name}");
     }
 }
+
+#[tokio::test]
+async fn a_spare_copy_is_removed_only_as_it_was_left() {
+    let (host, ..) = hosts().await;
+    let engine = host.engine();
+    let has_times = rooted::has_reliable_times(fs::File::open(host.path("data")).unwrap()).unwrap();
+    let [same, changed] = NAMES.map(|name| retire(&host, name));
+    engine.fingerprint_spare(&same).unwrap();
+    assert!(!engine.remove_spare(&same).unwrap(), "it was not marked");
+    for name in [&same, &changed] {
+        engine.mark_spare(name).unwrap();
+        engine.fingerprint_spare(name).unwrap();
+    }
+    fs::write(file(&host, &changed), "LOGS").unwrap();
+    // A restarted daemon is told again that the copy is spare.
+    engine.fingerprint_spare(&changed).unwrap();
+    assert_eq!(
+        [&same, &changed].map(|it| engine.remove_spare(it).unwrap()),
+        [has_times, false]
+    );
+    assert_eq!(
+        [&same, &changed].map(|it| file(&host, it).exists()),
+        [!has_times, true]
+    );
+}
+
+#[tokio::test]
+async fn a_spare_copy_that_a_container_has_mounted_stays() {
+    let (host, ..) = hosts().await;
+    let (engine, retired) = (host.engine(), retire(&host, "data"));
+    engine.mark_spare(&retired).unwrap();
+    let id = engine
+        .create(writer(&host, "reader", &retired, "true"))
+        .await
+        .unwrap();
+    engine.start(&id).await.unwrap();
+    engine.fingerprint_spare(&retired).unwrap();
+    assert!(!host.path(&format!("data/volumes/{retired}/spare")).exists());
+    assert!(!engine.remove_spare(&retired).unwrap());
+}

@@ -151,6 +151,32 @@ impl TotalsReader {
         totals
     }
 
+    /// The bytes of a container that the kernel cannot reclaim: anonymous, shared and swapped. With the ID `.`, those
+    /// of all containers together.
+    pub fn unreclaimable(&mut self, id: &str) -> Option<u64> {
+        let at = self.memory.as_ref()?;
+        let keys = match at.is_v1 {
+            true => ["total_rss", "total_shmem", "total_swap"],
+            false => ["anon", "shmem", "swap"],
+        };
+        let [anonymous, shared, mut swapped] = self.files.values(at, id, "memory.stat", keys);
+        if !at.is_v1 {
+            swapped = self.files.number(at, id, "memory.swap.current");
+        }
+        Some(anonymous? + shared.unwrap_or(0) + swapped.unwrap_or(0))
+    }
+
+    /// The parent's own limit of memory. Without one, it is absent or larger than any host.
+    pub fn memory_limit(&mut self) -> Option<u64> {
+        let at = self.memory.as_ref()?;
+        let name = if at.is_v1 {
+            "memory.limit_in_bytes"
+        } else {
+            "memory.max"
+        };
+        self.files.number(at, ".", name)
+    }
+
     /// The table of the network devices that a process sees, in the format of `/proc/net/dev`.
     pub fn network_devices(&mut self, pid: i32) -> Option<&str> {
         self.files

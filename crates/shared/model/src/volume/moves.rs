@@ -165,9 +165,38 @@ pub struct Leftover {
     pub host: String,
     /// The claim's mark before the move.
     pub mark: String,
-    /// Whether a standby got all writes of this copy, by a last round or with `sync=write`. Only such a copy is
-    /// deleted without an operator.
+    /// Whether a standby got all writes of this copy, by a last round or with `sync=write`. Its host then deletes it
+    /// once it has the data back as a standby.
     pub is_handed_over: bool,
+    /// Present if the copy expires.
+    pub spare: Option<Spare>,
+}
+
+/// The record that a retired copy has no acknowledged write of its own. Only a completed move leaves such a copy, or a
+/// failover with `sync=write` to a standby in step.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Spare {
+    /// When the claim left it.
+    pub since: Timestamp,
+    /// The mark of the copy that has all its writes. Only a switch that leaves a spare copy itself passes that on, so
+    /// after any other change of the claim, the record no longer counts.
+    pub of: crate::Mark,
+    /// Whether its node is to delete it.
+    pub is_expired: bool,
+}
+
+/// How long a spare copy stays, unless its room is needed. It outlasts a weekend and a short holiday.
+pub const SPARE_LIFE: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// What a node does with a copy that it has retired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// It keeps the copy until an operator decides.
+    Kept,
+    /// It records the copy's state, so that it can tell later whether anything has changed it.
+    Spare,
+    /// It deletes the copy, if that is unchanged and was never mounted.
+    Expired,
 }
 
 impl Leftover {
@@ -185,6 +214,11 @@ pub fn retired_name(volume: &str, id: &str) -> String {
 }
 
 impl Claim {
+    /// The record of one of its retired copies, if that still has no write that the claimed copy lacks.
+    pub fn spare<'a>(&self, copy: &'a Leftover) -> Option<&'a Spare> {
+        copy.spare.as_ref().filter(|it| it.of == self.mark)
+    }
+
     /// Whether the claim's node is known only from the swarm's backup that was restored at `epoch`, so that the
     /// volume may have moved since. A switch of the claim proves its node. So does a move that is under way or has
     /// discarded a copy: a restore ends all moves and clears `discarded`, so that move was allowed to begin afterwards.
@@ -199,6 +233,8 @@ impl Claim {
     pub fn restore(&mut self) {
         const WHY: &str = "the swarm was restored from a backup";
         self.discarded.clear();
+        // The claimed copy may have been lost or replaced since the backup.
+        self.retired.iter_mut().for_each(|it| it.spare = None);
         if let Some(standbys) = &mut self.standbys {
             standbys.restore(WHY);
         }
@@ -268,6 +304,13 @@ pub enum MoveChange {
         fault: Fault,
         /// See [`Move::error`].
         error: String,
+    },
+    /// Lets the spare copy of this move or failover be deleted. Refused unless it is still spare.
+    Expire {
+        /// The move or the failover.
+        id: MoveId,
+        /// The volume.
+        volume: String,
     },
     /// Records that the retired copy of this move no longer exists.
     Forget {
@@ -352,6 +395,8 @@ pub enum Order {
         mark: String,
         /// The name of the retired copy.
         name: String,
+        /// Nodes up to 0.6.0 keep every copy.
+        fate: Fate,
     },
 }
 
@@ -477,6 +522,7 @@ mod tests {
             host: "w2".into(),
             mark: "mark".into(),
             is_handed_over: false,
+            spare: None,
         });
         assert!(!claim.is_unproven(7));
         claim.restore();

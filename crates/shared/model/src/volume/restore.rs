@@ -189,6 +189,7 @@ mod tests {
                     false => "earlier".into(),
                 },
                 is_handed_over: false,
+                spare: None,
             });
             let replaces = import(&claim, &node).replaces_claim();
             assert_eq!(replaces, Ok(is_present && is_reported));
@@ -203,6 +204,7 @@ mod tests {
             host: node.into(),
             mark: mark.into(),
             is_handed_over: false,
+            spare: None,
         };
         let (mut old, mut new) = (claim(), claim());
         new.mark = "chosen".into();

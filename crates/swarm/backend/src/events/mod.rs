@@ -8,7 +8,8 @@ mod swarm;
 
 pub use images::of_removal;
 pub use swarm::{
-    TaskChange, of_leader, of_network, of_node, of_secret_or_config, of_service, of_stack,
+    TaskChange, of_leader, of_network, of_node, of_relocation, of_secret_or_config, of_service,
+    of_stack,
 };
 
 use api_types::StringMap;

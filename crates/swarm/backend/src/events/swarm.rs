@@ -203,6 +203,30 @@ pub fn of_stack(old: Option<&Stack>, new: Option<&Stack>, index: u64, now: i64) 
     ))
 }
 
+/// The event of a volume's failover or move, a Starling extension.
+pub fn of_relocation(moved: &model::volume::relocation::Relocation, index: u64) -> Event {
+    let mut attributes = StringMap::from([
+        ("from".into(), moved.from.clone()),
+        ("to".into(), moved.to.clone()),
+        ("cause".into(), moved.cause.name().into()),
+        ("loss".into(), moved.loss()),
+    ]);
+    attributes.extend((!moved.stack.is_empty()).then(|| (STACK_LABEL.into(), moved.stack.clone())));
+    let action = if moved.is_failover {
+        "failover"
+    } else {
+        "move"
+    };
+    indexed(
+        "volume",
+        action,
+        &moved.volume,
+        attributes,
+        index,
+        moved.at.0,
+    )
+}
+
 /// A change of a task that clients can see. Its event is a Starling extension, sent only to clients that request this type.
 pub struct TaskChange {
     // Not the task itself, which would keep the specification of a removed service in memory.

@@ -183,6 +183,7 @@ async fn only_a_claim_that_knows_of_a_failed_move_gets_a_volume_that_was_leaving
         host: "other".into(),
         mark: "mark".into(),
         is_handed_over: false,
+        spare: None,
     });
     prepare_with(host.tasks(), &task, &none).await.unwrap();
     assert!(!host.engine().is_leaving("data").unwrap());

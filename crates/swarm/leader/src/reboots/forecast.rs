@@ -2,9 +2,10 @@
 
 use super::Facts;
 use super::health::{self, has_standby};
-use super::receivers::{IsLater, begin_move, better_standby, in_order};
+use super::receivers::{IsLater, begin_move, better_standby, in_order, lack_of_memory, weight};
 use super::services::{Departure, pauses_for_move};
 use super::steps::set_availability;
+use crate::volumes::standbys::unsuited;
 use model::feature::Outdated;
 use model::reboot::{Forecast, Selection};
 use model::start::Verdict;
@@ -272,7 +273,7 @@ fn add_volumes(
     }
     let moved = scheduler::tied_volumes(view, &protected);
     // The volumes of a group move together, and planning a move examines all slots.
-    let mut receivers = BTreeMap::new();
+    let (mut receivers, mut added) = (BTreeMap::new(), BTreeMap::<&NodeId, u64>::new());
     for claim in protected {
         if view.is_out_of_budget() {
             prediction.forecast.actions.push(later.into());
@@ -286,6 +287,23 @@ fn add_volumes(
             .or_insert_with(|| receiver(view, facts, claim, is_later, ids))
         {
             Ok((receiver, verdict)) => {
+                let weight = if is_first { weight(view, claim) } else { 0 };
+                if weight > 0 {
+                    // A receiver that has filled up meanwhile is replaced by another standby.
+                    let others = view
+                        .nodes()
+                        .map(AsRef::as_ref)
+                        .filter(|it: &&Node| it.id != node.id && unsuited(it).is_none());
+                    let has_room = |it: &&Node| {
+                        view.memory(&it.id)
+                            .shortfall(added.get(&it.id).unwrap_or(&0) + weight)
+                            == 0
+                    };
+                    match std::iter::once(*receiver).chain(others).find(has_room) {
+                        Some(with_room) => *added.entry(&with_room.id).or_default() += weight,
+                        None => prediction.forecast.obstacles.push(lack_of_memory(claim)),
+                    }
+                }
                 prediction
                     .forecast
                     .actions

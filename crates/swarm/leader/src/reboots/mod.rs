@@ -3,6 +3,7 @@
 //! The caller asks the hosts that [`hosts_to_ask`] names, calls [`decide`], and carries out its [`Action`]. Nothing is kept
 //! between calls, so any leader continues a run. A step and its changes of nodes, claims and tasks are one proposal.
 
+mod balance;
 mod forecast;
 mod health;
 mod receivers;
@@ -12,7 +13,7 @@ pub mod survey;
 pub(crate) mod window;
 
 pub use forecast::forecasts;
-pub(crate) use receivers::is_in_the_way;
+pub(crate) use receivers::{is_in_the_way, weight};
 
 use crate::Limits;
 use model::reboot::{Host, HostStatus, Options, Order, Reboots, Run};

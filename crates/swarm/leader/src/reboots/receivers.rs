@@ -59,26 +59,60 @@ pub(super) fn in_order<'a>(
     nodes
 }
 
-/// A node that could be the volume's standby and has no reboot ahead. Returns `None` if one of the present standbys
-/// has none ahead either.
+/// The memory that the tasks of a volume, and of those that move with it, need on its next host.
+pub(crate) fn weight(view: &Store, claim: &Claim) -> u64 {
+    match view.has_weights() {
+        true => scheduler::weight_of(
+            view,
+            &scheduler::mounters(view, &scheduler::tied_volumes(view, &[claim])),
+        ),
+        false => 0,
+    }
+}
+
+pub(super) fn lack_of_memory(claim: &Claim) -> String {
+    format!(
+        "no other host has the memory for the services of volume {}: see 'starling node ls --usage'",
+        claim.volume
+    )
+}
+
+/// What speaks against a node as the receiver of tasks with this weight. The least is the best.
+fn rank(view: &Store, node: &NodeId, weight: u64, is_later: IsLater<'_>) -> (bool, bool) {
+    (view.memory(node).shortfall(weight) > 0, is_later(node))
+}
+
+/// A node that could be the volume's standby, and is better than all present ones: it has the memory, or no reboot ahead.
 pub(super) fn better_standby<'a>(
     view: &'a Store,
     claim: &Claim,
     is_later: IsLater<'_>,
 ) -> Option<&'a Node> {
-    if !members(claim).iter().all(|it| is_later(&it.node)) {
-        return None;
-    }
-    any_done(view, claim, is_later)
+    let weight = weight(view, claim);
+    let rank = |node: &NodeId| rank(view, node, weight, is_later);
+    let best = members(claim).iter().map(|it| rank(&it.node)).min();
+    better_than(view, claim, best.unwrap_or((true, true)), &rank)
 }
 
-fn any_done<'a>(view: &'a Store, claim: &Claim, is_later: IsLater<'_>) -> Option<&'a Node> {
+/// The best node that could be the volume's standby, if it ranks before `limit`.
+fn better_than<'a>(
+    view: &'a Store,
+    claim: &Claim,
+    limit: (bool, bool),
+    rank: &dyn Fn(&NodeId) -> (bool, bool),
+) -> Option<&'a Node> {
+    let mut nodes = Vec::from_iter(
+        view.nodes()
+            .map(AsRef::as_ref)
+            .filter(|it: &&Node| rank(&it.id) < limit),
+    );
+    nodes.first()?;
+    nodes.sort_by_key(|it| rank(&it.id));
     let mounters = scheduler::mounters(view, &scheduler::tied_volumes(view, &[claim]));
     let mounters = Vec::from_iter(&mounters);
-    view.nodes().map(AsRef::as_ref).find(|node: &&Node| {
+    nodes.into_iter().find(|node| {
         let verdict = || crate::starts::of_mounters(view, mounters.iter().copied(), node);
         node.id != claim.node
-            && !is_later(&node.id)
             && unsuited(node).is_none()
             && scheduler::misfit_of(view, &mounters, node).is_none()
             && matches!(verdict(), Verdict::Yes | Verdict::NotAsked(_))
@@ -95,7 +129,7 @@ pub(super) fn has_time(view: &Store, claim: &Claim, now: Timestamp) -> bool {
     })
 }
 
-/// Whether this standby should be replaced by one on a host that has no reboot ahead. It stays until the new one has a copy.
+/// Whether this standby should be replaced by a [better one](better_standby). It stays until the new one has a copy.
 pub(crate) fn is_in_the_way(view: &Store, claim: &Claim, member: &Member, now: Timestamp) -> bool {
     let Some((run, _)) = view
         .reboots()
@@ -104,14 +138,17 @@ pub(crate) fn is_in_the_way(view: &Store, claim: &Claim, member: &Member, now: T
     else {
         return false;
     };
-    let later = Vec::from_iter(members(claim).iter().filter(|it| run.is_later(&it.node)));
+    let weight = weight(view, claim);
+    let rank = |node: &NodeId| rank(view, node, weight, &|node| run.is_later(node));
+    let own = rank(&member.node);
+    let poor = Vec::from_iter(members(claim).iter().filter(|it| rank(&it.node) >= own));
     let copies = claim
         .standbys
         .as_ref()
         .map_or(0, |it| it.policy.copies as usize);
-    later.len() >= copies
-        && later.last() == Some(&member)
-        && any_done(view, claim, &|node| run.is_later(node)).is_some()
+    poor.len() >= copies
+        && poor.last() == Some(&member)
+        && better_than(view, claim, own, &rank).is_some()
 }
 
 /// The best standby that can take the volume, and the changes that begin that move.
@@ -124,7 +161,8 @@ pub(super) fn begin_move<'a>(
 ) -> Result<(&'a Member, Vec<Change>), String> {
     let (volume, mut refusal) = (&claim.volume, String::new());
     let mut members = Vec::from_iter(members(claim));
-    members.sort_by_key(|it| is_later(&it.node));
+    let weight = weight(view, claim);
+    members.sort_by_key(|it| rank(view, &it.node, weight, is_later));
     for member in members {
         let write = Write::MoveVolume {
             volume: volume.clone(),

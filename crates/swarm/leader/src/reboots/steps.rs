@@ -129,7 +129,7 @@ impl Turn<'_> {
             }
             Step::Draining => self.watch_drain()?.map_or_else(|| self.drain(), Ok),
             Step::Stopping => self.watch_drain()?.map_or_else(|| self.stop(), Ok),
-            Step::Resuming => self.resume(ids),
+            Step::Resuming => self.resume(),
             Step::Rebalancing => self.finish(),
             Step::Done | Step::Canceled | Step::Failed => Ok(Action::Wait),
         }
@@ -208,8 +208,13 @@ impl Turn<'_> {
                     claim.volume
                 )
             }))?;
-            let (_, changes) =
+            let (member, changes) =
                 receivers::begin_move(view, facts, claim, &is_later, ids).map_err(Halt::Waits)?;
+            let lacks_memory = view
+                .memory(&member.node)
+                .shortfall(receivers::weight(view, claim))
+                > 0;
+            wait_if(lacks_memory.then(|| receivers::lack_of_memory(claim)))?;
             let moving = changes.iter().find_map(|change| match change {
                 Change::Move(MoveChange::Begin { id, .. }) => Some(id.clone()),
                 _ => None,
@@ -371,7 +376,7 @@ impl Turn<'_> {
         ))
     }
 
-    fn resume(&self, ids: &mut dyn IdSource) -> Next {
+    fn resume(&self) -> Next {
         let Turn {
             view,
             facts,
@@ -390,14 +395,9 @@ impl Turn<'_> {
             })
         };
         let services = Vec::from_iter(run.services.iter().filter(may_move).cloned());
-        // An empty list would mean all services.
-        let changes = match services.is_empty() {
-            true => Vec::new(),
-            false => {
-                decide_own(view, facts.now, ids, Write::Rebalance(services)).map_err(Halt::Fails)?
-            }
-        };
-        Ok(self.propose(self.at(Step::Rebalancing), changes))
+        let mut next = self.at(Step::Rebalancing);
+        let changes = super::balance::after_turn(view, &mut next, &services, facts.now);
+        Ok(self.propose(next, changes))
     }
 
     fn finish(&self) -> Next {
@@ -421,6 +421,9 @@ impl Turn<'_> {
         });
         next.done.push(next.queue.remove(0));
         (next.services, next.boot_id) = Default::default();
+        if next.step == Step::Done {
+            next.reason = super::balance::remainder(self.view, self.facts.now);
+        }
         self.propose(next, Vec::new())
     }
 

@@ -16,7 +16,7 @@ mod routing;
 mod secrets_and_configs;
 mod services;
 pub(crate) mod stacks;
-mod tasks;
+pub(crate) mod tasks;
 mod tokens;
 pub(crate) mod totals;
 mod users;

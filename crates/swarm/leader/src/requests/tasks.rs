@@ -7,7 +7,7 @@ use model::{Change, Mode, ServiceId, TaskId};
 use std::collections::BTreeSet;
 
 /// The maximum number of moves per request. It is far below what fits in a log entry, and above any practical need.
-const MAX_MOVES: usize = 10_000;
+pub(crate) const MAX_MOVES: usize = 10_000;
 
 pub(super) fn restart(context: &RequestContext<'_>, tasks: Vec<TaskId>) -> Planned {
     if tasks.is_empty() {
@@ -39,7 +39,16 @@ pub(super) fn restart(context: &RequestContext<'_>, tasks: Vec<TaskId>) -> Plann
 pub(super) fn rebalance(context: &RequestContext<'_>, services: Vec<ServiceId>) -> Planned {
     let services = replicated(context, services)?;
     let moves = scheduler::rebalance(context.view, &services, MAX_MOVES, context.now);
-    let changes = moves.into_iter().map(|(id, _, _)| Change::SetReplace {
+    let named = BTreeSet::from_iter(&services);
+    let further = scheduler::balance(
+        context.view,
+        &|it| named.contains(&it.id),
+        &moves,
+        false,
+        context.now,
+    );
+    let tasks = moves.into_iter().map(|(id, ..)| id).chain(further.tasks);
+    let changes = tasks.map(|id| Change::SetReplace {
         id,
         reason: Some(ReplaceReason::Rebalance),
     });

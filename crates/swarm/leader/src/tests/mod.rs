@@ -17,6 +17,7 @@ mod ingress;
 mod large;
 mod limits;
 mod liveness;
+mod memory;
 mod moves;
 mod notify;
 mod pacing;
@@ -39,6 +40,7 @@ mod standbys;
 mod successors;
 mod upstreams;
 mod users;
+mod weights;
 mod work;
 
 use super::{Input, Leader, Limits, Output, ProbeKind, ProposalToken, RequestToken, SessionId};

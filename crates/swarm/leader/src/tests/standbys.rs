@@ -1,6 +1,9 @@
 //! Standbys and failovers, with the leader's other loops. The simulator tests the leases.
 
 mod disposal;
+mod expiry;
+mod full_hosts;
+mod history;
 mod in_step;
 mod labels;
 mod one_host;
@@ -90,6 +93,16 @@ impl Swarm {
             damaged: "",
             edit: |_, _, _| true,
         }
+    }
+
+    /// With the newest format, and a standby on `c` that is in step if `label` asks for that.
+    fn newest(label: &str) -> Swarm {
+        let mut s = in_step::with_sync(label);
+        let format = model::feature::Release::CURRENT.format();
+        s.h.write(vec![Change::RaiseFormat { format }]);
+        s.edit = in_step::keep_in_step;
+        s.pass(5);
+        s
     }
 
     fn deploy(&mut self, spec: ServiceSpec) {

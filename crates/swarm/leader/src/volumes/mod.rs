@@ -5,6 +5,7 @@
 pub mod backups;
 pub mod copies;
 pub(crate) mod disposable;
+pub mod expiry;
 pub mod moves;
 pub mod orders;
 pub mod standbys;

@@ -94,6 +94,11 @@ impl Loss<'_> {
                     .map(|effect| of_service(service, effect)),
             );
         }
+        for effect in self.of_memory() {
+            let is_same = |it: &Effect| (it.kind, &it.name) == (effect.kind, &effect.name);
+            all.retain(|it| !is_same(it) || it.needs_person);
+            all.extend((!all.iter().any(is_same)).then_some(effect.clone()));
+        }
         all.extend(self.of_addresses());
         all.extend(self.of_routes(&all));
         all.retain(|effect| !self.before.view.is_disposable_stack(&effect.stack));
@@ -308,10 +313,18 @@ impl Loss<'_> {
         } else if !self.has_quorum {
             (NO_QUORUM.into(), String::new())
         } else if let Some(next) = pending {
-            (
-                format!("it finds no room: {}", next.status.error),
-                make_room,
-            )
+            let weight = self.after.weight(&service.id);
+            let mut others = self.after.nodes().filter(|it| {
+                it.status.state == NodeState::Ready
+                    && it.spec.availability == model::Availability::Active
+            });
+            let remedy = match weight > 0
+                && others.all(|it| self.after.memory(&it.id).shortfall(weight) > 0)
+            {
+                true => super::memory::ADD_MEMORY.into(),
+                false => make_room,
+            };
+            (format!("it finds no room: {}", next.status.error), remedy)
         } else if service.spec.mode.is_global() {
             ("no other node runs it".into(), make_room)
         } else if slot

@@ -6,6 +6,7 @@
 
 mod effects;
 mod loss;
+mod memory;
 mod standbys;
 mod starts;
 mod volumes;

@@ -86,6 +86,27 @@ impl Loss<'_> {
             .iter()
             .find(|(_, member)| Some(&member.node) == primary)
         {
+            let has_restarted = !self.before.is_ideal
+                && self.before.facts.standbys.unconfirmed.contains(&member.id)
+                && state.is_some_and(|it| it.policy.each_write && !it.policy.allows_older_copies());
+            if has_restarted {
+                // The protection that was asked for is not in force, although the failover would come in the end.
+                let reason = format!(
+                    "its standby on {} has restarted, so it would take over only after ten minutes",
+                    member.host
+                );
+                let effect = Effect::new(
+                    EffectKind::Volume,
+                    volume,
+                    Some(*lag),
+                    reason,
+                    "ask again when the standby is in step",
+                );
+                return Effect {
+                    needs_person: true,
+                    ..effect
+                };
+            }
             let reason = format!("its standby on {} takes over", member.host);
             return Effect::new(EffectKind::Volume, volume, Some(*lag), reason, "");
         }

@@ -60,6 +60,7 @@ pub(crate) struct LocalControl {
     pub(crate) images: Arc<ImageDirectory>,
     pub(crate) survey: Arc<tokio::sync::Mutex<Option<problems::Survey>>>,
     pub(crate) kept_logs: Arc<KeptLogs>,
+    pub(crate) usage: Arc<crate::usage::UsageBoard>,
     pub(crate) volumes: Arc<crate::volume_orders::VolumeBoard>,
 }
 
@@ -173,6 +174,12 @@ impl LocalControl {
         if let Query::WorseAfter(actor, write) = query {
             return Box::pin(self.worse_after(actor, write)).await;
         }
+        if let Query::Usage = query {
+            return Ok(self.list_usage());
+        }
+        if let Query::Balance(services) = query {
+            return Ok(Box::pin(self.suggest_moves(services.clone())).await);
+        }
         if let Query::Replicas(ids) = query {
             return Ok(self.count(ids).await);
         }
@@ -248,6 +255,15 @@ impl LocalControl {
             tokio::task::coop::consume_budget().await;
         }
         found
+    }
+
+    async fn suggest_moves(&self, services: Vec<ServiceId>) -> Found {
+        let suggest = move |view| leader::suggested_moves(&view, &services, wall());
+        let moves = DRY_RUNS.on_copy(&self.machine, "", Allowance::PREDICTION, suggest);
+        Found {
+            suggested_moves: moves.await,
+            ..Found::default()
+        }
     }
 
     /// Runs the loops on a copy of the state.
@@ -370,6 +386,7 @@ pub(crate) async fn query(
         | Query::WorseAfter(..)
         | Query::WhatIf(_)
         | Query::Reboots(_)
+        | Query::Balance(_)
         | Query::Problems(_) => {
             // Another attempt would only begin the computation again.
             (COMPUTATION_WAIT, COMPUTATION_WAIT + ATTEMPT_TIMEOUT)

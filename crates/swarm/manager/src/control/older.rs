@@ -104,6 +104,12 @@ pub(super) async fn answer(
         Query::Routes if !Feature::Routes.is_in(reads(here, leader).await?) => {
             Ok(Some(Found::default()))
         }
+        Query::Usage | Query::Balance(_) if !Feature::Weights.is_in(reads(here, leader).await?) => {
+            Err(Failed::Final(unknown(Feature::Weights.name())))
+        }
+        Query::Relocations if !Feature::Relocations.is_in(reads(here, leader).await?) => {
+            Err(Failed::Final(unknown(Feature::Relocations.name())))
+        }
         _ => Ok(None),
     }
 }

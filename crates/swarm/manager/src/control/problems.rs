@@ -77,6 +77,7 @@ impl LocalControl {
             standbys,
             routes,
             hosts: self.doctor.reports(),
+            usage: self.usage.reports(),
             failing_routes: self.doctor.failing_routes(),
             silent: self.doctor.silent(),
             skews: self.doctor.skews(),

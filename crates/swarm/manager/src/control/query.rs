@@ -74,7 +74,10 @@ pub(crate) fn answer(
             found.nodes = nodes.map(|node| found_node(node, managers)).collect();
         }
         Query::Routes => found.routes = super::routes::list(view, now),
+        Query::Relocations => found.relocations = view.relocations().cloned().collect(),
         Query::Plan(..)
+        | Query::Usage
+        | Query::Balance(_)
         | Query::TestReceiver(_)
         | Query::TestProvider(_)
         | Query::RebootRequests

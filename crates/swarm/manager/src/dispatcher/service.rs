@@ -51,6 +51,7 @@ pub(crate) struct DispatcherService {
     pub(crate) adopting: Arc<tokio::sync::Mutex<()>>,
     pub(crate) logs: Arc<LogBroker>,
     pub(crate) doctor: Arc<Doctor>,
+    pub(crate) usage: Arc<crate::usage::UsageBoard>,
 }
 
 type Outgoing = BoxStream<'static, Result<ToAgent, Status>>;
@@ -308,6 +309,7 @@ impl DispatcherService {
         self.sessions.close(session);
         self.logs.kept.forget(&node, session);
         self.doctor.hear(session, &node, Vec::new());
+        self.usage.forget(session);
         self.doctor.hear_skew(session, &node, None);
         self.doctor.hear_routes(session, &node, Vec::new());
         self.doctor.hear_silent(session, &node, Default::default());
@@ -348,6 +350,14 @@ impl DispatcherService {
                 })) => {
                     self.doctor.hear(session, &node, problems.all);
                     Input::Heartbeat { node, session }
+                }
+                Some(Message::Heartbeat(Heartbeat {
+                    usage: Some(usage), ..
+                })) => {
+                    if let Ok(usage) = usage.try_into() {
+                        self.usage.hear(session, &node, usage);
+                    }
+                    continue;
                 }
                 Some(Message::Heartbeat(beat)) => match beat.leave() {
                     Leave::Unspecified => match beat.disk_nearly_full {

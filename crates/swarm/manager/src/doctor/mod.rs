@@ -246,6 +246,10 @@ fn listed(view: &store::Store) -> Vec<String> {
             view.claims().len() > 0,
             "the backups and standbys of volumes",
         ),
+        (
+            view.has_weights(),
+            "whether the tasks fit into memory without any one host",
+        ),
         (view.has_routes(), "the certificates of routes"),
         (has_addresses, "the holders of floating addresses"),
     ];

@@ -16,8 +16,11 @@ const PAUSE_FACTOR: u32 = 50;
 /// The longest wait for an event. Some problems come without one, such as an overdue backup.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The kinds that depend on reports which are not in the log.
-const REPORTED: [Kind; 9] = [
+const REPORTED: [Kind; 12] = [
     Kind::ClockSkew,
+    Kind::DiskLow,
+    Kind::MemoryKill,
+    Kind::MemoryLow,
     Kind::HostSetup,
     Kind::RouterFailing,
     Kind::NodeCertificate,

@@ -3,6 +3,7 @@
 mod cluster;
 mod problems;
 mod routes;
+mod usage;
 mod volumes;
 
 use super::{Phase, Swarm};

@@ -166,7 +166,8 @@ pub(super) fn replace(
         let occupation = occupation(plan, slot, config, ctx.now);
         let is_counted = !matches!(occupation, Occupation::Idle);
         let is_out = is_counted && (!runs || matches!(occupation, Occupation::Pausing(_)));
-        let takes_out = config.order == UpdateOrder::StopFirst && runs;
+        let order = drain::order_after_reboot(plan, members).unwrap_or(config.order);
+        let takes_out = order == UpdateOrder::StopFirst && runs;
         let others_out = out - u64::from(is_out);
         if (takes_out && others_out >= parallelism) || (!is_counted && busy >= parallelism) {
             continue;
@@ -178,11 +179,11 @@ pub(super) fn replace(
                     busy += u64::from(!is_counted);
                     continue;
                 }
-                None => replace_slot(ctx, plan, config.order, slot),
+                None => replace_slot(ctx, plan, order, slot),
             },
             // The new task was prepared, or an update with the other order created it.
             Some(new)
-                if config.order == UpdateOrder::StopFirst
+                if order == UpdateOrder::StopFirst
                     && may_take_over(plan, members, &members[new]) =>
             {
                 plan.dismiss(slot, DesiredState::Shutdown, Some(new));

@@ -19,10 +19,10 @@ fn a_host_has_its_worst_problem_of_each_check_which_no_deployer_sees() {
     sent.push(doctor::Problem::severe("routes", "dead", ""));
     let mut all = list(&swarm(), &reported(sent), HOUR);
     assert!(all[0].text.ends_with(", dead"));
-    assert_eq!(reported_check(&all[1]), Some("firewall"));
+    assert_eq!(reported_check(&all[2]), Some("firewall"));
     assert_eq!(
         ids(all.clone()),
-        "router-failing/n/routes host-setup/n/firewall node-certificate/n/certificates"
+        "router-failing/n/routes disk-low/n/disk host-setup/n/firewall node-certificate/n/certificates"
     );
     confine(&mut all, &["shop".into()].into());
     assert_eq!(all, []);

@@ -1,8 +1,9 @@
-//! Tasks whose placement depends on more than their template: on a volume claim, on their stack's host, or on an older
-//! task of their slot that still runs.
+//! Tasks whose placement depends on more than their template: on a volume claim, on their stack's host, on an older
+//! task of their slot, or on the hosts' memory.
 //! They are placed one by one, by checking each candidate node.
 
 use super::stacks::Candidate;
+use super::weights::Origin;
 use super::{Group, Placer, assign, unclaimed};
 use crate::class::HostNo;
 use crate::explain::{Tally, refusal};
@@ -33,6 +34,7 @@ pub(super) struct PlacementTies<'a> {
     volumes: Arc<[LocalVolume]>,
     /// The stack whose host it goes to.
     stack: Option<&'a str>,
+    origin: Origin<'a>,
 }
 
 /// What the choice of a node depends on, besides the group. If one task is refused, so are the others with the same likeness.
@@ -45,6 +47,7 @@ struct Likeness<'a> {
     has_volumes: bool,
     /// The number of synchronous volumes that it would newly claim.
     sync_volumes: usize,
+    origin: Origin<'a>,
 }
 
 impl<'a> PlacementTies<'a> {
@@ -59,6 +62,7 @@ impl<'a> PlacementTies<'a> {
             predecessor: old,
             has_volumes: !self.volumes.is_empty(),
             sync_volumes,
+            origin: self.origin,
         })
     }
 }
@@ -151,6 +155,7 @@ impl<'a> Placer<'a> {
         task: &'a Task,
         volumes: &Arc<[LocalVolume]>,
         stack: Option<&'a str>,
+        compares_hosts: bool,
     ) -> Option<PlacementTies<'a>> {
         let predecessor = self.view.predecessor(task).map(AsRef::as_ref);
         let overlaps = || {
@@ -161,12 +166,18 @@ impl<'a> Placer<'a> {
                     .iter()
                     .any(|old| old.is_wanted() && old.holds_resources())
         };
-        let is_tied = predecessor.is_some() || !volumes.is_empty() || stack.is_some();
+        let origin = self.origin(task);
+        let is_tied = predecessor.is_some()
+            || !volumes.is_empty()
+            || stack.is_some()
+            || origin.matters()
+            || (compares_hosts && task.node.is_none());
         (is_tied || overlaps()).then(|| PlacementTies {
             task,
             predecessor,
             volumes: Arc::clone(volumes),
             stack,
+            origin,
         })
     }
 
@@ -317,6 +328,9 @@ impl<'a> Placer<'a> {
             if let Some(name) = ties.stack {
                 self.note_in_stack(name, (ties.task, &ties.volumes), &node);
             }
+            if !ties.volumes.is_empty() {
+                self.note_arrival(&node.id, group.service);
+            }
             let change = assign(ties.task, &node, given.clone(), self.now);
             self.changes.push(change);
             self.count(demand, &[(no, 1)], &[(no, given)]);
@@ -354,7 +368,7 @@ impl<'a> Placer<'a> {
     }
 
     /// The best node by the ranking described in [`crate`]. Among nodes with equal spread, the predecessor's wins,
-    /// because it has most of the image and any data that the task left there.
+    /// because it has most of the image and any data that the task left there, unless the [`Origin`] says otherwise.
     fn choose(
         &self,
         ties: &PlacementTies<'_>,
@@ -394,15 +408,31 @@ impl<'a> Placer<'a> {
                     continue;
                 }
             };
+            let leaving = ties.predecessor.filter(|_| old_node == Some(&node.id));
+            let pressure = match self.pressure(ties.task, &ties.origin, (no, host), leaving) {
+                Ok(pressure) => pressure,
+                Err(why) => {
+                    // A host that rejects the task for another reason is explained by that.
+                    let refused =
+                        |filter, seen: &NodeWithUsage<'_>| tally.add(filter, demand, seen);
+                    if self
+                        .try_host(ties, demand, spread, (no, host), refused)
+                        .is_ok()
+                    {
+                        full = Some(why);
+                    }
+                    continue;
+                }
+            };
             let rank = (
-                in_stack,
+                (pressure.lacks_memory, in_stack),
                 spread.around(demand, node),
                 failing.contains(&no),
                 spread.on(node),
-                old_node != Some(&node.id),
+                (pressure.by_origin).unwrap_or((old_node != Some(&node.id), 0)),
                 // On the host's network, two tasks would need the same port.
                 spread.overlapping_on(node),
-                host.usage.active,
+                (pressure.fullness, host.usage.active),
                 &node.id,
             );
             if best.as_ref().is_some_and(|(other, _)| *other < rank) {

@@ -3,12 +3,23 @@
 use super::Run;
 use crate::guard::ensure;
 use model::volume::copies::VolumeCopy;
-use model::volume::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress, Undone};
+use model::volume::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress, Spare, Undone};
 use model::{Claim, ClaimState, Feature, Intent, MoveId, NodeId, Refusal};
 
 /// The most failed moves of one volume whose receivers are still told to delete their copies. A receiver that is away
 /// during more failures than this keeps its copy.
 const MAX_DISCARDED: usize = 8;
+
+/// What the copy that gets a claim has of the former one's writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Taken {
+    /// It may lack some.
+    Some,
+    /// Those until its primary's last round.
+    LastRound,
+    /// Every write that was acknowledged, by a completed move or with `sync=write`.
+    Acknowledged,
+}
 
 impl Run<'_> {
     pub(super) fn change_move(&mut self, change: &MoveChange) -> Result<(), Refusal> {
@@ -60,6 +71,17 @@ impl Run<'_> {
             MoveChange::Fail { id, fault, error } => {
                 let (mut claims, fault) = (self.claims_of_move(id)?.into_iter(), Some(*fault));
                 claims.try_for_each(|claim| self.enter_phase(claim, Phase::Failed, error, fault))
+            }
+            MoveChange::Expire { id, volume } => {
+                let mut claim = self.known_claim(volume)?;
+                let mut copies = claim.retired.iter_mut().filter(|copy| copy.id == *id);
+                let spare = copies.find_map(|copy| copy.spare.as_mut());
+                let spare = spare.filter(|it| it.of == claim.mark);
+                let spare =
+                    spare.ok_or(Refusal::Invariant("the copy may have writes of its own"))?;
+                spare.is_expired = true;
+                self.put(claim);
+                Ok(())
             }
             MoveChange::Forget { id, volume } => {
                 let mut claim = self.known_claim(volume)?;
@@ -154,7 +176,7 @@ impl Run<'_> {
                 &moving.id,
                 &moving.from,
                 (&moving.receiver, &moving.to),
-                true,
+                Taken::Acknowledged,
             )?,
             Phase::Failed if moving.phase != Phase::Waiting => {
                 let discarded = leftover(&claim, &moving.id, &moving.receiver, &moving.to);
@@ -177,15 +199,32 @@ impl Run<'_> {
         id: &MoveId,
         from: &str,
         (node, host): (&NodeId, &str),
-        has_all_writes: bool,
+        taken: Taken,
     ) -> Result<(), Refusal> {
         self.tables.known_node(node)?;
         let former = VolumeCopy::of(claim);
-        let is_handed_over = has_all_writes
+        let is_handed_over = taken != Taken::Some
             && claim.standby_on(node).is_some()
             && Feature::LastRounds.is_in(self.format);
+        let is_spare = taken == Taken::Acknowledged && Feature::SpareCopies.is_in(self.format);
+        let of = model::Mark::from(id.as_str());
+        for copy in &mut claim.retired {
+            let earlier = copy
+                .spare
+                .take()
+                .filter(|it| is_spare && it.of == claim.mark);
+            copy.spare = earlier.map(|it| Spare {
+                of: of.clone(),
+                ..it
+            });
+        }
         claim.retired.push(Leftover {
             is_handed_over,
+            spare: is_spare.then_some(Spare {
+                since: self.at,
+                of,
+                is_expired: false,
+            }),
             ..leftover(claim, id, &claim.node, from)
         });
         if Feature::BackupHistories.is_in(self.format) {
@@ -215,5 +254,6 @@ fn leftover(claim: &Claim, id: &MoveId, node: &NodeId, host: &str) -> Leftover {
         host: host.into(),
         mark: claim.mark.to_string(),
         is_handed_over: false,
+        spare: None,
     }
 }

@@ -1,6 +1,7 @@
 //! Changes of standbys, and the steps of a failover. The conditions here keep a stale decision from switching a claim.
 
 use super::Run;
+use super::moves::Taken;
 use crate::guard::ensure;
 use model::volume::standby::{Failover, InStep, StandbyChange};
 use model::{Claim, Intent, MoveId, NodeState, Refusal, StandbyId};
@@ -123,7 +124,12 @@ impl Run<'_> {
             )?;
             claim.fail_backup("a standby has taken over", self.at);
             let standby = (&failover.to.node, failover.to.host.as_str());
-            self.switch_claim(&mut claim, id, &failover.from, standby, has_all_writes)?;
+            let taken = match claim.standbys.as_deref() {
+                _ if !has_all_writes => Taken::Some,
+                Some(it) if it.policy.each_write && it.lists(&failover.to) => Taken::Acknowledged,
+                _ => Taken::LastRound,
+            };
+            self.switch_claim(&mut claim, id, &failover.from, standby, taken)?;
             failover.age = Some(age);
             self.end_failover(claim, failover);
         }

@@ -39,6 +39,10 @@ enumerations! {
     "the fault of a move": model::volume::moves::Fault, pb::MoveFault {
         Source = Source, Receiver = Target, Canceled = Canceled, Other = Other,
     }
+    "the cause of a failover or move": model::volume::relocation::Cause, pb::RelocationCause {
+        Request = Request, Reboot = Reboot, Undo = Undo, FullDisk = FullDisk, Shutdown = Shutdown, DaemonAway = DaemonAway,
+        Silent = Silent, Broken = Broken,
+    }
     "the pass of a move": model::volume::moves::Pass, pb::MovePass { First = First, Last = Last }
     "the format of a receiver": model::notify::Format, pb::ReceiverFormat {
         Json = Json, Slack = Slack, Ntfy = Ntfy, Ping = Ping,

@@ -23,6 +23,7 @@ mod stack;
 mod start;
 mod task;
 mod trust;
+mod usage;
 mod user;
 mod values;
 mod what_if;

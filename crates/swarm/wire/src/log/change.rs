@@ -92,6 +92,8 @@ oneof! {
         Receivers.0 = Receivers: Boxed,
         SetReboots.0 = SetReboots: Boxed,
         SetEncryption.0 = SetEncryption,
+        SetWeights.0 = SetWeights,
+        ExplainFailover.0 = ExplainFailover,
         Standbys.0 = Standbys: Boxed,
         Routing.0 = Routing: Boxed,
     }

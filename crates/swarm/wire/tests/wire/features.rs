@@ -82,6 +82,9 @@ fn evidence(feature: Feature) -> &'static str {
         OneHost | AsUnderCompose => "StackSource.record ",
         StackRestores => "Stack.restore ",
         AutoBackups => "VolumeBackupPolicy.is_auto ",
+        Weights => "Change.set_weights ",
+        Relocations => "Change.explain_failover ",
+        SpareCopies => "MoveLeftover.spare ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
 }

@@ -41,6 +41,8 @@ fn change() -> BoxedStrategy<Change> {
             .prop_map(|(if_version, users)| Change::SetUsers { if_version, users }),
         (id(), of(replace_reason())).prop_map(|(id, reason)| Change::SetReplace { id, reason }),
         trust_change(),
+        usage::weights().prop_map(Change::SetWeights),
+        usage::failover_cause().prop_map(Change::ExplainFailover),
         routes::change().prop_map(|it| Change::Routing(it.into())),
         backups::backup_change().prop_map(Change::Backup),
         backups::recovery_change().prop_map(Change::Recovery),
@@ -214,6 +216,8 @@ pub(crate) fn snapshot() -> BoxedStrategy<Snapshot> {
             vec(request, 0..3),
             vec(audit_record(), 0..3),
             vec(stacks::stack(), 0..2),
+            usage::weights(),
+            usage::relocations(),
         ),
         (
             vec(failures, 0..3),
@@ -241,6 +245,8 @@ pub(crate) fn snapshot() -> BoxedStrategy<Snapshot> {
                     requests: requests.0,
                     audit: requests.1,
                     stacks: requests.2,
+                    weights: requests.3,
+                    relocations: requests.4,
                     failures,
                     removed,
                     time,
@@ -418,6 +424,11 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
         prop_oneof![
             Just(Query::Claims),
             Just(Query::Routes),
+            prop_oneof![
+                Just(Query::Usage),
+                Just(Query::Relocations),
+                vec(id(), 0..3).prop_map(Query::Balance)
+            ],
             text().prop_map(Query::TestReceiver),
             text().prop_map(Query::TestProvider),
             Just(Query::HeldBack),
@@ -536,6 +547,9 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
             vec(held_image(), 0..3),
             vec((id::<model::ServiceId>(), replicas), 0..3),
             vec(routes::status(), 0..3),
+            vec(usage::node_usage(), 0..2),
+            usage::relocations(),
+            vec(usage::suggested_move(), 0..2),
         ),
         vec(claim().prop_map(Arc::new), 0..3),
     )
@@ -557,6 +571,9 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     audit: plan.1,
                     images: plan.2,
                     routes: plan.4,
+                    usage: plan.5,
+                    relocations: plan.6,
+                    suggested_moves: plan.7,
                     tested: vec![Default::default()],
                     replicas: plan.3.into_iter().collect(),
                     diagnosis: None,

@@ -184,6 +184,7 @@ fn of_copy(copy: &VolumeCopy, claim: Option<&VolumeClaim>, now: Timestamp) -> En
     let note = match copy.relation.as_str() {
         _ if is_current && is_reachable => "",
         _ if is_current => "may have later writes",
+        "older" if copy.expires_at.is_some() => "older; it expires",
         "older" => "older",
         "newer" => "newer than the current copy",
         _ => MAY_DIFFER,

@@ -1,4 +1,5 @@
-//! The two proofs that a retired copy has no write that the volume lacks: a last round, or a comparison with a standby.
+//! The proofs that a retired copy has no write that the volume lacks: a last round, a comparison with a standby, or the
+//! leader's word that it is [spare](model::volume::moves::Spare), with its fingerprint since then.
 //!
 //! `<data root>/volumes/<name>/last-round` has the volume's fingerprint from before a last round. The file stays with the
 //! retired copy, and is removed when a container mounts the copy. Without the file, a copy is deleted only after a comparison.
@@ -9,16 +10,19 @@ use crate::volumes::VolumeMark;
 use crate::volumes::copies::RETIRED_LABEL;
 use crate::volumes::mirror::{Hash, fingerprint, is_contained};
 use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 const LAST_ROUND: &str = "last-round";
 /// An empty file that exists during a comparison. A container's mount removes it too, which voids the comparison.
 const COMPARING: &str = "comparing";
 
-/// Removes both proofs. A failure is ignored, because the fingerprint still shows any write.
+/// An empty file from when a spare copy is retired, which then gets its fingerprint. A container's mount removes it too.
+const SPARE: &str = "spare";
+
+/// Removes all proofs. A failure is ignored, because the fingerprint still shows any write.
 pub(super) fn forget(directory: &Path) {
-    for proof in [LAST_ROUND, COMPARING] {
+    for proof in [LAST_ROUND, COMPARING, SPARE] {
         let _ = fs::remove_file(directory.join(proof));
     }
 }
@@ -66,8 +70,50 @@ impl Engine {
     /// # Errors
     /// On an I/O error.
     pub fn remove_handed_over(&self, name: &str) -> io::Result<bool> {
+        self.remove_unchanged(name, LAST_ROUND)
+    }
+
+    /// Notes that a volume which has just been retired is spare.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn mark_spare(&self, name: &str) -> io::Result<()> {
+        disk::replace(&self.0.volumes.directory(name)?.join(SPARE), disk::PRIVATE).write(b"")
+    }
+
+    /// Records the fingerprint of a spare copy, unless it has one or was mounted. This blocks.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn fingerprint_spare(&self, name: &str) -> io::Result<()> {
+        // The file is not created, so a mount during the walk still voids the proof.
+        let mut proof = match File::options()
+            .write(true)
+            .open(self.0.volumes.directory(name)?.join(SPARE))
+        {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            proof => proof?,
+        };
+        if proof.metadata()?.len() == 0
+            && let Some(taken) = LastRound::begin(self, name)
+        {
+            proof.write_all(taken.fingerprint.as_ref())?;
+            proof.sync_data()?;
+        }
+        Ok(())
+    }
+
+    /// As [`Engine::remove_handed_over`], for a copy that has not changed since [`Engine::fingerprint_spare`].
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn remove_spare(&self, name: &str) -> io::Result<bool> {
+        self.remove_unchanged(name, SPARE)
+    }
+
+    fn remove_unchanged(&self, name: &str, proof: &str) -> io::Result<bool> {
         let directory = self.0.volumes.directory(name)?;
-        let proof = directory.join(LAST_ROUND);
+        let proof = directory.join(proof);
         let recorded = match fs::read(&proof) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
             recorded => recorded?,
@@ -78,7 +124,7 @@ impl Engine {
         if recorded != fingerprint(&File::open(directory.join("_data"))?)? {
             tracing::info!(
                 volume = name,
-                "a retired copy has changed since its last round, so it stays"
+                "a retired copy may have changed since it was left, so it stays"
             );
             forget(&directory);
             return Ok(false);
@@ -136,7 +182,7 @@ impl Engine {
         self.0.trash.notify_one();
         tracing::info!(
             volume = name,
-            "removed a retired copy, which a standby copy supersedes"
+            "removed a retired copy that has no write of its own"
         );
         Ok(true)
     }

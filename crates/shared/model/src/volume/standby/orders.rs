@@ -53,7 +53,7 @@ pub struct CopyReport {
     pub is_blocked: bool,
     /// For a synchronous copy, the time since any of its streams had a sign of life.
     pub silence: Duration,
-    /// For a synchronous copy, whether its own host keeps failing to apply the changes.
+    /// Whether its host keeps failing to connect to the primary, or to apply the changes of a synchronous copy.
     pub is_failing: bool,
 }
 

@@ -304,6 +304,7 @@ fn a_claim_that_is_replaced_without_an_operator_keeps_the_copy_of_a_failed_move(
             host: "b".into(),
             mark: "earlier".into(),
             is_handed_over: false,
+            spare: None,
         };
         claim.discarded.push(left.clone());
         let volume = claim.volume.clone();

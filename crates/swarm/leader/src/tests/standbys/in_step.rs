@@ -45,6 +45,60 @@ pub(super) fn ask(s: &mut Swarm, node: &str) -> Orders {
     orders
 }
 
+/// Each server asks to have its standbys listed.
+pub(super) fn keep_in_step(_: &str, orders: &Orders, report: &mut Report) -> bool {
+    report
+        .served
+        .retain(|it| orders.serve.iter().all(|own| own.volume != it.volume));
+    report.served.extend(orders.serve.iter().map(|it| Served {
+        volume: it.volume.clone(),
+        request: (it.list.standbys != it.members).then(|| InStep {
+            standbys: it.members.clone(),
+            ..it.list.clone()
+        }),
+    }));
+    true
+}
+
+impl Swarm {
+    /// Cuts the power of a host whose standbys notice that, and lets the others recover.
+    pub(super) fn cut(&mut self, node: &str) {
+        self.edit = silence;
+        self.lose(node, 25);
+        self.edit = keep_in_step;
+        self.pass(5);
+    }
+
+    pub(super) fn boot(&mut self, node: &str) {
+        self.h.reconnect(node);
+        self.pass(10);
+    }
+}
+
+pub(super) const WRITE: &str = "sync=write,failover=auto";
+
+/// The standbys have restarted, and have not heard their primaries since.
+pub(super) fn restarted(node: &str, orders: &Orders, report: &mut Report) -> bool {
+    report.unconfirmed = report.copies.iter().map(|it| it.id.clone()).collect();
+    silence(node, orders, report)
+}
+
+#[test]
+fn after_a_power_cut_of_all_hosts_a_standby_with_all_commits_takes_over_and_the_old_copy_stays() {
+    let mut s = Swarm::newest(WRITE);
+    (s.coordinator, s.now, s.edit) = (Coordinator::default(), Duration::ZERO, restarted);
+    s.lose("a", 590);
+    assert_eq!(s.claim().node.as_str(), "a");
+    s.pass(30);
+    assert_eq!(s.claim().node.as_str(), "c");
+    let old = &s.claim().retired[0];
+    assert!(!old.is_handed_over && old.spare.is_none());
+    assert_eq!(
+        s.h.store.relocation_of(s.claim()).unwrap().loss(),
+        "no commit"
+    );
+}
+
 pub(super) fn silence(_: &str, _: &Orders, report: &mut Report) -> bool {
     report
         .copies
@@ -225,6 +279,25 @@ fn a_failing_standby_stays_until_its_replacement_is_in_step() {
     ask(&mut s, "a");
     s.pass(2);
     assert_eq!(s.nodes(), "ab");
+}
+
+#[test]
+fn a_standby_is_not_replaced_for_failing_to_reach_a_primary_that_is_down() {
+    let mut s = with_sync("sync=commit");
+    ask(&mut s, "a");
+    s.lose("a", 60);
+    s.edit = |_, _, report| {
+        report.copies.iter_mut().for_each(|it| it.is_failing = true);
+        true
+    };
+    s.pass(30);
+    assert_eq!(s.nodes(), "ac");
+    s.h.agents.get_mut("a").unwrap().silent = false;
+    s.h.connect(&"a".into());
+    s.pass(5);
+    assert_eq!(s.nodes(), "ac", "it has had no time to connect");
+    s.pass(10);
+    assert_eq!(s.nodes(), "acb");
 }
 
 #[test]

@@ -506,3 +506,42 @@ fn a_service_that_completes_during_a_reboot_holds_up_nothing() {
     site.s.h.write(vec![Change::SetTaskStatus { id, status }]);
     site.reach(Step::Done);
 }
+
+#[test]
+fn a_run_ends_with_even_hosts() {
+    let mut site = Site::new();
+    let h = &mut site.s.h;
+    h.write(vec![Change::RaiseFormat {
+        format: Feature::Weights.format(),
+    }]);
+    NODES.iter().for_each(|it| h.set_capacity(it, 1_600));
+    for at in 0..6 {
+        h.start_weighed("a", replicated(&format!("s{at}"), 1), 200);
+    }
+    site.begin("a b c", OPTIONS);
+    for _ in NODES {
+        site.reach(Step::Rebooting);
+        site.reach(Step::Rebalancing);
+    }
+    site.reach(Step::Done);
+    assert_eq!(
+        (site.s.h.loads(), site.run().reason.as_str()),
+        (vec![400; 3], "")
+    );
+}
+
+#[test]
+fn no_host_reboots_while_the_others_lack_the_memory_for_its_volumes() {
+    let mut site = Site::new();
+    let h = &mut site.s.h;
+    h.write(vec![Change::RaiseFormat {
+        format: Feature::Weights.format(),
+    }]);
+    NODES
+        .iter()
+        .for_each(|it| h.set_capacity(it, if *it == "a" { 1_600 } else { 500 }));
+    h.set_weight(&site.s.db, 600);
+    site.begin("a", OPTIONS);
+    site.fails("no other host has the memory for the services of volume data");
+    assert_eq!(site.ordered, "");
+}

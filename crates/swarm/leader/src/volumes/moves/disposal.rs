@@ -6,7 +6,7 @@
 
 use model::feature::Release;
 use model::volume::copies::{MAX_CHAIN, VolumeCopy};
-use model::volume::moves::{Leftover, Order};
+use model::volume::moves::{Fate, Leftover, Order};
 use model::{Claim, Node, NodeState, TaskState};
 use store::{Changed, Event, Store};
 
@@ -74,6 +74,7 @@ pub(super) fn order(view: &Store, claim: &Claim, copy: &Leftover) -> Option<Orde
                 volume,
                 mark,
                 name,
+                fate: Fate::Kept,
             })
         }
         Original::Lost | Original::Unknown => None,

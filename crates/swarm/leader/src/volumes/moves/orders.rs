@@ -46,6 +46,7 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                 volume: volume(),
                 mark: copy.mark.clone(),
                 name: copy.name(&claim.volume),
+                fate: crate::volumes::expiry::fate(view, claim, copy),
             };
             add(&copy.node, retire);
         }

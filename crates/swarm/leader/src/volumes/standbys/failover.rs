@@ -9,13 +9,18 @@ use super::groups::{Group, Wanted};
 use super::in_step::not_in_step;
 use super::members::Pass;
 use super::primary::{Condition, is_ready, shuts_down};
+use super::room::{in_the_way, lack_of_memory};
 use super::{Coordinator, SeenFailover, is_down};
 use crate::recovery::dismiss;
+use model::node::Away;
 use model::start::Verdict;
 use model::volume::moves::Move;
+use model::volume::relocation::{Cause, FailoverCause};
 use model::volume::standby::lease::EXPIRY;
 use model::volume::standby::{CopyReport, Failover, Member, SHUTDOWN_WAIT, StandbyChange};
-use model::{Change, Claim, Feature, Intent, MoveId, Task, TaskState, TaskStatus, Timestamp};
+use model::{
+    Change, Claim, Feature, Intent, MoveId, NodeState, Task, TaskState, TaskStatus, Timestamp,
+};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
@@ -68,7 +73,11 @@ impl Coordinator {
             let verdict = node.map_or(Verdict::Yes, |it| pass.verdict(wanted, it));
             let rank = verdict.rank();
             let misfit = node
-                .and_then(|it| pass.misfit(wanted, it))
+                .and_then(|it| {
+                    pass.misfit(wanted, it)
+                        .map(|why| why + &in_the_way(view, wanted, it))
+                        .or_else(|| lack_of_memory(view, wanted, it))
+                })
                 .or(verdict.rejection());
             match misfit.map_or_else(|| self.eligible_age(pass, group, member), Err) {
                 Ok(age) => ranked.push((
@@ -77,6 +86,7 @@ impl Coordinator {
                     // writes weigh more.
                     !self.has_all(view, group, member, now),
                     rank,
+                    pass.lacks_memory(wanted, &member.node, 0),
                     age,
                     !self.has_last_round(view, group, member, now),
                     &member.id,
@@ -126,6 +136,7 @@ impl Coordinator {
     /// Whether the member has all commits, and the primary can answer no more without it.
     fn has_all(&self, view: &Store, group: &Group<'_>, member: &Member, now: Duration) -> bool {
         self.is_in_step(view, group.state, member, now)
+            || self.has_only_commits(view, group.state, member, now)
             || self.has_last_round(view, group, member, now)
     }
 
@@ -149,6 +160,10 @@ impl Coordinator {
         let (primary, host) = (&group.claims[0].host, &member.host);
         let cause = if shuts_down(pass.view, group) {
             format!("{primary} has shut down before {host} had its last writes")
+        } else if self.has_only_commits(pass.view, group.state, member, pass.now)
+            && !group.state.policy.allows_older_copies()
+        {
+            format!("{host} has restarted, and may lack writes of {primary} that were not synced")
         } else if !notes.primary.has_reported() && self.unconfirmed.contains(&member.id) {
             format!("{primary} may have shut down while {host} and the managers were away")
         } else {
@@ -189,7 +204,7 @@ impl Coordinator {
         if self.has_last_round(pass.view, group, member, pass.now) {
             return Ok(Duration::ZERO);
         }
-        let is_in_step = self.is_in_step(pass.view, group.state, member, pass.now);
+        let is_in_step = self.has_all(pass.view, group, member, pass.now);
         if !is_in_step && !group.state.policy.allows_older_copies() {
             return Err(not_in_step(member));
         }
@@ -242,11 +257,17 @@ impl Coordinator {
                 // would otherwise run on.
                 let wanted = tasks.values().filter(|it| it.is_wanted());
                 let mut changes = Vec::from_iter(wanted.map(|it| dismiss(it)));
+                if view.has(Feature::Relocations) {
+                    changes.push(Change::ExplainFailover(
+                        self.explain(view, group, failover, now, wall),
+                    ));
+                }
                 if !is_down(view, group.node()) {
                     changes.extend(tasks.values().map(|it| give_up(it, wall)));
                 }
                 let may_lack_writes = view.has(Feature::UnsyncedWrites)
-                    && !group.state.policy.each_write
+                    && !(group.state.policy.each_write
+                        && self.is_in_step(view, group.state, &failover.to, now))
                     && !self.has_last_round(view, group, &failover.to, now);
                 changes.push(Change::Standbys(StandbyChange::TakeOver {
                     id,
@@ -264,6 +285,60 @@ impl Coordinator {
                 }
                 changes
             }
+        }
+    }
+
+    fn explain(
+        &mut self,
+        view: &Store,
+        group: &Group<'_>,
+        failover: &Failover,
+        now: Duration,
+        wall: Timestamp,
+    ) -> FailoverCause {
+        let (condition, node) = (self.condition(view, group, now), view.node(group.node()));
+        let mut error = String::new();
+        let cause = match (&condition, node.map(|it| it.status.away)) {
+            (Condition::Broken(why), _) => {
+                error.clone_from(why);
+                Cause::Broken
+            }
+            (Condition::Up, _) if node.is_some_and(|it| it.disk_nearly_full()) => Cause::FullDisk,
+            _ if failover.is_forced => Cause::Request,
+            (_, Some(Away::Host)) => Cause::Shutdown,
+            (_, Some(Away::Daemon)) => Cause::DaemonAway,
+            _ => Cause::Silent,
+        };
+        // A new leader has never heard the primary. The standby knows when its stream ended.
+        let heard = &self.notes(group).primary;
+        let unwell = (heard.has_reported() && condition != Condition::Up)
+            .then(|| now.saturating_sub(heard.unwell_since(&condition)));
+        let of_standby = self
+            .copies
+            .get(&failover.to.id)
+            .filter(|_| condition != Condition::Up)
+            .map(|it| {
+                let reported = if group.state.policy.is_sync {
+                    it.report.silence
+                } else {
+                    Duration::ZERO
+                };
+                reported + now.saturating_sub(it.at)
+            });
+        let ago = unwell.or(of_standby).unwrap_or_default();
+        let at = Timestamp(
+            wall.0
+                .saturating_sub(i64::try_from(ago.as_nanos()).unwrap_or(0)),
+        );
+        let down = node
+            .filter(|it| it.status.state == NodeState::Down)
+            .map(|it| it.status.since);
+        let stopped_at = Some(down.map_or(at, |it| it.min(at)).min(failover.since));
+        FailoverCause {
+            id: failover.id.clone(),
+            cause,
+            error,
+            stopped_at,
         }
     }
 
@@ -314,7 +389,9 @@ impl Coordinator {
                 error.as_deref().unwrap_or("it took too long")
             ));
         };
-        if self.is_in_step(view, group.state, &failover.to, now) {
+        if self.is_in_step(view, group.state, &failover.to, now)
+            || self.has_only_commits(view, group.state, &failover.to, now)
+        {
             return Ok(Some(Duration::ZERO));
         }
         if !failover.is_forced && !group.state.is_fenced_by(snapshot) {

@@ -114,6 +114,20 @@ impl Coordinator {
             && !may_lack_writes
     }
 
+    /// Whether a member with `sync=write` has restarted while it was in step. It has all commits, as with `sync=commit`.
+    pub(super) fn has_only_commits(
+        &self,
+        view: &Store,
+        state: &Standbys,
+        member: &Member,
+        now: Duration,
+    ) -> bool {
+        view.has(model::Feature::Relocations)
+            && is_listed(view, state, member)
+            && self.is_complete(view, state, member, now)
+            && !self.is_in_step(view, state, member, now)
+    }
+
     fn is_complete(&self, view: &Store, state: &Standbys, member: &Member, now: Duration) -> bool {
         let snapshot = self
             .current_report(view, member, now)

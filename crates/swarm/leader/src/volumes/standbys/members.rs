@@ -1,6 +1,7 @@
 //! Chooses the standbys of a group. One is dropped only while the primary is intact, and after its replacement has a copy.
 
 use super::groups::{Group, Wanted, active};
+use super::spread::Share;
 use super::{Coordinator, disposal};
 use crate::volumes::moves::{absence, images, unavailability};
 use model::feature::Outdated;
@@ -31,7 +32,9 @@ pub(super) struct Pass<'a> {
     pub(super) ids: &'a mut dyn IdSource,
     /// The nodes that have standbys of the present group, or of the other [parts of its stack](super::stacks).
     pub(super) preferred: BTreeSet<NodeId>,
-    wall: Timestamp,
+    pub(super) wall: Timestamp,
+    /// What each node would take over from each primary, by the primary and that node.
+    pub(super) shares: BTreeMap<(NodeId, NodeId), Share>,
     /// The standby copies on each node.
     load: BTreeMap<&'a NodeId, usize>,
     /// Counted when the first group needs it.
@@ -98,6 +101,7 @@ impl<'a> Pass<'a> {
             ids,
             preferred: BTreeSet::new(),
             wall,
+            shares: BTreeMap::new(),
             load,
             sync_volumes: None,
         }
@@ -186,25 +190,32 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Chooses a new member among the nodes that fit. The criteria, most important first:
+    pub(super) fn copies_on(&self, node: &NodeId) -> usize {
+        self.load.get(node).copied().unwrap_or(0)
+    }
+
+    /// The nodes that could get a new member, the best first. The criteria, most important first:
     ///
     /// 1. The services can start on the node.
-    /// 2. The node is not rebooted after the primary in the current run.
+    /// 2. In a run of reboots, the node has the memory for them, and is not rebooted after the primary.
     /// 3. It has a standby of another part of the stack.
     /// 4. It is the former primary and is being rebooted, because it then has nearly all of the data.
     /// 5. It is not the primary that a synchronous standby has just replaced, which may be lost although it is not down yet.
-    /// 6. It is a worker, because workers still grant leases when the managers are lost.
-    /// 7. It has the fewest standby copies, and then the fewest tasks.
-    fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
+    /// 6. It has the memory for all that it would take over from the primary.
+    /// 7. It is a worker, because workers still grant leases when the managers are lost.
+    /// 8. It would take over least from the primary, has the fewest standby copies, and then the fewest tasks.
+    pub(super) fn candidates(&self, wanted: &Wanted<'_>, members: &[Member]) -> Vec<&'a Node> {
         let (view, primary) = (self.view, &wanted.claims[0].node);
-        if let Some(why) = view
-            .node(primary)
-            .and_then(|it| outdated(it, wanted.policy))
-        {
-            return Err(why);
-        }
+        let (own, weight) = (
+            Share::of(view, wanted),
+            scheduler::weight_of(view, wanted.mounters.iter().copied()),
+        );
         let is_free = |id: &NodeId| id != primary && members.iter().all(|it| it.node != *id);
-        let mut nodes = Vec::from_iter(view.nodes().filter(|it| is_free(&it.id)));
+        let mut nodes = Vec::from_iter(
+            view.nodes()
+                .map(AsRef::as_ref)
+                .filter(|it: &&Node| is_free(&it.id)),
+        );
         let retired = wanted.claims[0].retired.last();
         let failover = active(wanted.claims[0]).and_then(|it| it.failover.as_ref());
         let recent =
@@ -219,15 +230,35 @@ impl<'a> Pass<'a> {
         nodes.sort_by_cached_key(|node| {
             (
                 self.verdict(wanted, node).refusal().is_some(),
-                run.is_some_and(|(run, _)| run.is_later(&node.id)),
+                run.map(|(run, _)| {
+                    (
+                        view.memory(&node.id).shortfall(weight) > 0,
+                        run.is_later(&node.id),
+                    )
+                }),
                 !self.preferred.contains(&node.id),
                 former != Some(&node.id),
                 failed.is_some_and(|copy| copy.node == node.id),
+                self.lacks_memory(wanted, &node.id, own.weight),
                 node.manager.is_some(),
-                self.load.get(&node.id).copied(),
+                self.share_on(wanted, &node.id).size(),
+                self.copies_on(&node.id),
                 view.node_usage(&node.id).active,
             )
         });
+        nodes
+    }
+
+    /// Chooses a new member among the nodes that fit.
+    fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
+        let view = self.view;
+        if let Some(why) = view
+            .node(&wanted.claims[0].node)
+            .and_then(|it| outdated(it, wanted.policy))
+        {
+            return Err(why);
+        }
+        let nodes = self.candidates(wanted, members);
         let mut unfit = members
             .iter()
             .filter_map(|it| self.misfit(wanted, view.node(&it.node)?));
@@ -240,6 +271,7 @@ impl<'a> Pass<'a> {
                 .or_else(|| self.take_room(wanted, node))
             else {
                 *self.load.entry(&node.id).or_default() += 1;
+                self.add_share(wanted, &node.id);
                 self.preferred.insert(node.id.clone());
                 let id = StandbyId::generate(self.ids);
                 return Ok(Member {
@@ -376,8 +408,19 @@ impl Coordinator {
                         && !report.error.is_empty())
             })
         };
-        let is_failing =
-            |member: &Member| self.report_of(member, now).is_some_and(|it| it.is_failing);
+        // A standby also fails while it or its primary is away, and for a moment afterwards. Another would do no better.
+        let has_settled = |node: &NodeId| {
+            view.node(node).is_some_and(|it| {
+                it.status.state == NodeState::Ready
+                    && pass.wall.since(it.status.since) >= REPLACE_SOON
+            })
+        };
+        let is_failing = |member: &Member| {
+            is_intact
+                && has_settled(&wanted.claims[0].node)
+                && has_settled(&member.node)
+                && self.report_of(member, now).is_some_and(|it| it.is_failing)
+        };
         let is_urgent = |member: &Member| {
             let is_empty = || {
                 self.report_of(member, now)
@@ -385,7 +428,11 @@ impl Coordinator {
             };
             state.policy.needs_standby || (state.policy.is_sync && is_empty())
         };
-        kept.retain(|it| !pass.needs_replacing(wanted, it, is_urgent(it)) && !is_blocked(it));
+        kept.retain(|it| {
+            !pass.needs_replacing(wanted, it, is_urgent(it))
+                && !is_blocked(it)
+                && !self.spreading.is_leaving(it)
+        });
         let failing = Vec::from_iter(kept.extract_if(.., |it| is_failing(it)));
         kept.sort_by_key(|it| !has_copy(it));
         kept.truncate(copies);

@@ -5,12 +5,15 @@
 
 mod disposal;
 mod failover;
+mod full_disk;
 mod groups;
 mod in_step;
 mod members;
 mod orders;
 mod primary;
+mod room;
 mod size;
+mod spread;
 mod stacks;
 
 pub use in_step::empty_lists;
@@ -51,6 +54,7 @@ pub(crate) struct Coordinator {
     /// The lists that servers have asked for since the last decision, by volume.
     requests: BTreeMap<String, InStep>,
     reception: primary::Reception,
+    spreading: spread::Spreading,
 }
 
 #[derive(Debug, Default)]
@@ -59,6 +63,8 @@ struct Notes {
     primary: primary::Heard,
     /// Since when an automatic failover is due.
     due_since: Option<Duration>,
+    /// Since when the primary's disk is nearly full.
+    full_since: Option<Duration>,
     /// When the primary reported that it has the volumes, if its last report says so.
     intact: Option<Duration>,
     /// The dropped members at the primary's last report.
@@ -143,7 +149,10 @@ impl Coordinator {
         let mounters = scheduler::all_mounters(view);
         let mut pass = members::Pass::new(view, &groups, now, wall, ids);
         let mut of_parts = BTreeSet::new();
-        for parts in self.join_stacks(view, groups::wanted(view, &mounters), now) {
+        let wanted = self.join_stacks(view, groups::wanted(view, &mounters), now);
+        pass.count_shares(wanted.iter().filter_map(|parts| parts.first()));
+        self.spread(&mut pass, &wanted);
+        for parts in wanted {
             let recorded = Vec::from_iter(parts.iter().filter_map(groups::Wanted::recorded));
             let members = recorded.iter().flat_map(|it| &it.state.members);
             pass.preferred = members.map(|it| it.node.clone()).collect();
@@ -155,6 +164,9 @@ impl Coordinator {
                     && let Some(group) = wanted.recorded()
                 {
                     changes.extend(self.begin_failover(&mut pass, &group, &wanted));
+                    if changes.is_empty() {
+                        changes = self.leave_full_disk(&mut pass, &group);
+                    }
                     has_begun |= !changes.is_empty();
                 }
                 decided.proposals.push(changes);
@@ -238,7 +250,7 @@ impl Coordinator {
 
     fn keep_only(&mut self, groups: &[Group<'_>]) {
         let mut old = std::mem::take(self);
-        self.reception = old.reception;
+        (self.reception, self.spreading) = (old.reception, old.spreading);
         for Group { state, .. } in groups {
             self.groups.extend(old.groups.remove_entry(&state.term));
             self.deleted.extend(

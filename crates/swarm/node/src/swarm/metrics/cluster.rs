@@ -20,6 +20,7 @@ const STACK_LABEL: &str = "com.docker.stack.namespace";
 pub(super) fn write(page: &mut Page, manager: &Manager) {
     let nodes: Vec<Arc<Node>> = manager.local(|view| view.nodes().cloned().collect());
     write_nodes(page, &nodes);
+    super::usage::write(page, manager, &nodes);
     write_services(page, manager, &nodes);
     let count = |kind| manager.local(|view| view.secrets_and_configs(kind).count());
     let networks = manager.local(|view| view.networks().len());
@@ -82,6 +83,7 @@ struct Row {
     /// When a task in its history last failed or was rejected, in seconds since 1970.
     last_failure: Option<i64>,
     is_frozen: bool,
+    weight: u64,
 }
 
 type Count = fn(&Replicas) -> u64;
@@ -121,6 +123,7 @@ fn write_services(page: &mut Page, manager: &Manager, nodes: &[Arc<Node>]) {
             labels: labels(&service),
             replicas: Replicas::of(&service, &tasks, |node| states.get(node).copied()),
             last_failure: failed.map(|it| it.applied_at.0 / NANOS_PER_SECOND).max(),
+            weight: manager.local(|view| view.weight(id)),
             is_frozen: manager.local(|view| view.is_frozen(id)),
             service,
         });
@@ -165,7 +168,8 @@ fn write_schedules(page: &mut Page, rows: &[Row]) {
 type Reading = fn(&Row) -> i64;
 
 #[rustfmt::skip]
-const CONDITIONS: [(&str, &str, Reading); 5] = [
+const CONDITIONS: [(&str, &str, Reading); 6] = [
+    ("starling_service_weight_bytes", "The memory that the scheduler counts for each task of a service, or 0", |it| it.weight.try_into().unwrap_or(i64::MAX)),
     ("starling_service_last_failure_timestamp_seconds", "When a task in a service's history last failed, or 0", |it| it.last_failure.unwrap_or(0)),
     ("starling_service_rollback_timestamp_seconds", "When a service's last update was rolled back automatically, or 0",
         |it| rolled_back_at(&it.service).map_or(0, |at| at.0 / NANOS_PER_SECOND)),

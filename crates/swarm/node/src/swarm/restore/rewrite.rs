@@ -57,6 +57,8 @@ pub(super) fn rewrite(
         mut audit,
         requests: _,
         failures: _,
+        weights,
+        relocations,
         mut removed,
         time,
         format: _,
@@ -181,6 +183,17 @@ pub(super) fn rewrite(
         audit,
         requests: Vec::new(),
         failures: Vec::new(),
+        // Under a hold, the restored swarm has an older format. Its hosts report their capacities again.
+        weights: model::usage::Weights {
+            services: (weights.services.into_iter())
+                .filter(|_| model::Feature::Weights.is_in(new_swarm.format))
+                .collect(),
+            capacities: Default::default(),
+        },
+        relocations: match model::Feature::Relocations.is_in(new_swarm.format) {
+            true => relocations,
+            false => Vec::new(),
+        },
         removed,
         time,
         format: new_swarm.format,

@@ -14,6 +14,7 @@ mod settings;
 pub mod stacks;
 pub mod standbys;
 mod trust;
+pub mod usage;
 mod users;
 pub mod volume_backups;
 

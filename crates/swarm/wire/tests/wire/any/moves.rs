@@ -85,9 +85,15 @@ fn undone() -> BoxedStrategy<model::volume::moves::Undone> {
 }
 
 pub fn leftovers() -> BoxedStrategy<Vec<Leftover>> {
-    let one = (id(), id(), text(), text(), any::<bool>());
+    let spare = (time(), text(), any::<bool>()).prop_map(|(since, of, is_expired)| Spare {
+        since,
+        of: of.as_str().into(),
+        is_expired,
+    });
+    let one = (id(), id(), text(), text(), any::<bool>(), of(spare));
     vec(
-        one.prop_map(|(id, node, host, mark, is_handed_over)| Leftover {
+        one.prop_map(|(id, node, host, mark, is_handed_over, spare)| Leftover {
+            spare,
             is_handed_over,
             id,
             node,
@@ -129,6 +135,7 @@ pub fn move_change() -> BoxedStrategy<MoveChange> {
             fault,
             error
         }),
+        (id(), text()).prop_map(|(id, volume)| MoveChange::Expire { id, volume }),
         (id(), text()).prop_map(|(id, volume)| MoveChange::Forget { id, volume }),
     ]
     .boxed()
@@ -166,12 +173,20 @@ pub fn move_orders() -> BoxedStrategy<Vec<Order>> {
             follows
         }),
         (id(), text()).prop_map(|(id, volume)| Order::Discard { id, volume }),
-        (id(), text(), text(), text()).prop_map(|it| Order::Retire {
-            id: it.0,
-            volume: it.1,
-            mark: it.2,
-            name: it.3,
-        }),
+        (
+            id(),
+            text(),
+            text(),
+            text(),
+            select(vec![Fate::Kept, Fate::Spare, Fate::Expired])
+        )
+            .prop_map(|it| Order::Retire {
+                fate: it.4,
+                id: it.0,
+                volume: it.1,
+                mark: it.2,
+                name: it.3,
+            }),
     ];
     vec(order, 0..3).boxed()
 }

@@ -1,0 +1,91 @@
+//! Moves a group whose failover is automatic to its standby, if its own disk stays full.
+
+use super::Coordinator;
+use super::groups::Group;
+use super::members::Pass;
+use super::primary::is_ready;
+use crate::requests::decide_own;
+use model::control::Write;
+use model::volume::moves::Phase;
+use model::volume::standby::Member;
+use model::{Change, Feature, Intent};
+use std::time::Duration;
+
+/// How long the disk must be full. Meanwhile its host removes what it can.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The least time between two such moves. A stack that fills each disk itself would otherwise keep moving.
+const MOVE_AGAIN: Duration = Duration::from_secs(3600);
+
+impl Coordinator {
+    pub(super) fn leave_full_disk(
+        &mut self,
+        pass: &mut Pass<'_>,
+        group: &Group<'_>,
+    ) -> Vec<Change> {
+        let (view, now, wall) = (pass.view, pass.now, pass.wall);
+        let is_full = view.has(Feature::Relocations)
+            && group.state.needs_lease()
+            && is_ready(view, group)
+            && view
+                .node(group.node())
+                .is_some_and(|it| it.disk_nearly_full());
+        let notes = self.notes(group);
+        notes.full_since = is_full.then(|| notes.full_since.unwrap_or(now));
+        let is_due = notes
+            .full_since
+            .is_some_and(|since| now >= since + PATIENCE);
+        if !is_due || !group.claims.iter().all(|it| it.allows(Intent::Change)) {
+            return Vec::new();
+        }
+        let claim = group.claims[0];
+        let has_room = |member: &&Member| {
+            let is_current = match group.state.policy.is_sync {
+                true => self.is_in_step(view, group.state, member, now),
+                false => self.has_copy(view, member, now),
+            };
+            is_current
+                && view
+                    .node(&member.node)
+                    .is_some_and(|it| !it.disk_nearly_full())
+                && view
+                    .memory(&member.node)
+                    .shortfall(crate::reboots::weight(view, claim))
+                    == 0
+        };
+        let Some(member) = group.state.members.iter().find(has_room) else {
+            return Vec::new();
+        };
+        let is_recent = |at| wall.since(at) < MOVE_AGAIN;
+        let mut history = view.relocations().rev().take_while(|it| is_recent(it.at));
+        let has_moved = history.any(|it| {
+            it.volume == claim.volume && it.cause == model::volume::relocation::Cause::FullDisk
+        });
+        let has_failed_over = (group.state.failover.as_ref())
+            .is_some_and(|it| it.age.is_none() && is_recent(it.since));
+        let failed = (claim.moved.as_ref())
+            .filter(|it| (it.phase == Phase::Failed || it.undoes.is_some()) && is_recent(it.since));
+        let (volume, to) = (claim.volume.clone(), member.node.clone());
+        let write = match failed {
+            _ if has_moved || has_failed_over => return Vec::new(),
+            None => Write::MoveVolume {
+                volume,
+                receiver: Some(to),
+                avoid: Vec::new(),
+            },
+            // A move writes to the source's disk too. A standby that has every write needs nothing from there.
+            Some(moved)
+                if moved.fault == Some(model::volume::moves::Fault::Source)
+                    && group.state.policy.each_write =>
+            {
+                Write::FailOver {
+                    volume,
+                    to,
+                    force: true,
+                    is_impaired: true,
+                }
+            }
+            Some(_) => return Vec::new(),
+        };
+        decide_own(view, wall, pass.ids, write).unwrap_or_default()
+    }
+}
