@@ -72,7 +72,7 @@ async function everyPage(page: Page) {
     ["services", "Services", "picky"],
     ["jobs", "Jobs", "Succeeded"],
     ["routes", "Routes", "starling.route="],
-    ["nodes", "Nodes", /Leader.*Needs you/],
+    ["nodes", "Nodes", /Leader.*\d% of .*Needs you/],
     ["nodes/m1", "m1", /If this host is lost.*nodes are down already: w1/],
     ["nodes/m1", "m1", `note=${HOSTILE}`],
     ["networks", "Networks", "back"],

@@ -239,6 +239,26 @@ export interface WhatIf {
   Notes?: string[];
 }
 
+export interface NodeUsage {
+  NodeID: string;
+  MemoryTotal: number;
+  MemoryAvailable: number;
+  DiskTotal: number;
+  DiskAvailable: number;
+}
+
+export interface Relocation {
+  Volume: string;
+  At: string;
+  Kind: string;
+  From: string;
+  To: string;
+  Reason: string;
+  /** Nanoseconds. */
+  Pause?: number;
+  Loss: string;
+}
+
 export interface Backups {
   Schedule: { Destination: string } | null;
   NextRun?: string;

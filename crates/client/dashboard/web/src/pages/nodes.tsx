@@ -1,5 +1,6 @@
 import { NodeActions } from "../actions/buttons.tsx";
-import { Badge, Facts, Notice, Tags, Time } from "../components/basics.tsx";
+import type { NodeUsage } from "../api/types.ts";
+import { Badge, Dash, Facts, Notice, Tags, Time } from "../components/basics.tsx";
 import { Missing, Page } from "../components/page.tsx";
 import { Empty } from "../components/states.tsx";
 import { Table } from "../components/table.tsx";
@@ -10,7 +11,12 @@ import { nodeStatus, roleOf } from "../model/nodes.ts";
 import { SEVERITY, isTrouble } from "../model/problems.ts";
 import { href } from "../model/route.ts";
 import { pairs } from "../model/search.ts";
+import { useGet, useTicks } from "../state/hooks.ts";
+import { useRight } from "../state/session.ts";
 import { IfLost, Verdict, useWhatIf } from "./what-if.tsx";
+
+/** Milliseconds between two reads of the hosts' memory and disks, which have no events. */
+const USAGE_INTERVAL = 10_000;
 
 const running = (host: Host) => host.tasks.filter(isServing).length;
 const versionOf = ({ node }: Host) => node.Description?.Engine?.EngineVersion ?? "";
@@ -18,6 +24,14 @@ const versionOf = ({ node }: Host) => node.Description?.Engine?.EngineVersion ??
 export function Nodes({ cluster: { hosts } }: { cluster: Cluster }) {
   const managers = hosts.filter(({ node }) => node.Spec.Role === "manager").length;
   const losses = new Map(useWhatIf().value?.Hosts.map((it) => [it.NodeID, it]));
+  const reports = useGet<NodeUsage[]>(useRight("examine") ? "/swarm/usage" : undefined, useTicks(USAGE_INTERVAL)).value;
+  const usage = new Map(reports?.map((it) => [it.NodeID, it]));
+  const fullness = (title: "Memory" | "Disk") => {
+    const total = (id: string) => usage.get(id)?.[`${title}Total`] ?? 0;
+    const percent = ({ id }: Host) => total(id) && Math.round(100 * (1 - (usage.get(id)?.[`${title}Available`] ?? 0) / total(id)));
+    const cell = (host: Host) => (total(host.id) > 0 ? `${percent(host)}% of ${bytes(total(host.id))}` : <Dash />);
+    return { title, class: "wide", sort: percent, cell };
+  };
   return (
     <Page title="Nodes" summary={`${count(managers, "manager")} and ${count(hosts.length - managers, "worker")}`}>
       <Table
@@ -47,6 +61,8 @@ export function Nodes({ cluster: { hosts } }: { cluster: Cluster }) {
           { title: "State", sort: ({ node }) => SEVERITY[nodeStatus(node).tone], cell: ({ node }) => <Badge status={nodeStatus(node)} /> },
           { title: "Role", sort: ({ node }) => roleOf(node), cell: ({ node }) => roleOf(node) },
           { title: "Tasks", sort: running, cell: running },
+          fullness("Memory"),
+          fullness("Disk"),
           { title: "If lost", class: "wide", cell: ({ id }) => <Verdict loss={losses.get(id)} /> },
           { title: "Address", class: "wide mono", sort: ({ node }) => node.Status.Addr ?? "", cell: ({ node }) => node.Status.Addr },
           { title: "Version", class: "wide", sort: versionOf, cell: versionOf },

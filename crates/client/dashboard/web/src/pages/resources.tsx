@@ -15,6 +15,7 @@ import type { Status } from "../model/tasks.ts";
 import { useGet, useList, useTicks } from "../state/hooks.ts";
 import { generations } from "../state/cluster.ts";
 import { problems } from "../state/problems.ts";
+import { Relocations } from "./relocations.tsx";
 
 /** Milliseconds between two reads of the volumes, whose standbys show their age in seconds. */
 const VOLUMES_INTERVAL = 10_000;
@@ -137,8 +138,9 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
   // Claims have no events. They change when tasks are placed, which follows a change of a service or a node.
   const { volume, service, node } = generations.use();
   const placed = cluster.hosts.reduce((sum, host) => sum + host.tasks.length, 0);
+  const version = [volume, service, node, placed, useTicks(VOLUMES_INTERVAL)].join();
   return (
-    <Await loaded={useGet<VolumeList>("/volumes?claims=1", [volume, service, node, placed, useTicks(VOLUMES_INTERVAL)].join())}>
+    <Await loaded={useGet<VolumeList>("/volumes?claims=1", version)}>
       {(list) => (
         <>
           {list.Warnings?.map((warning) => (
@@ -206,6 +208,7 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
               { title: "Services", class: "wide", cell: (it) => <ServiceLinks names={usersOf(it)} /> },
             ]}
           />
+          <Relocations version={version} />
         </>
       )}
     </Await>
