@@ -13,6 +13,7 @@ mod sizes;
 mod sync;
 mod tracked;
 mod writer;
+mod year;
 
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use cluster_tests::hosts::reboots::{ALLOWED, obey_during};
 use cluster_tests::hosts::{Cluster, Host, eventually};
 use serde_json::Value;
 
-use super::stacks::{Choices, Data, Service, Stack};
+use super::stacks::{Choices, Data, MEMORY, Service, Stack};
 
 /// The swarms that run at once. They mostly wait.
 const AT_ONCE: usize = 3;
@@ -71,6 +71,7 @@ fn try_seed(seed: u64) -> Result<String> {
     let (mut choices, reboots) = (Choices(seed), seed.is_multiple_of(REBOOT_EVERY));
     let hosts = Cluster::builder()
         .managers(3)
+        .memory(MEMORY)
         .workers(choices.chance(30).into());
     let cluster = hosts.daemon_args(&ALLOWED).start()?;
     // Otherwise a busy machine loses hosts of its own.
@@ -119,6 +120,14 @@ fn await_service(service: &Service, manager: &Host) -> Result<()> {
     )
 }
 
+/// The kills that the running daemons have seen, which name their cause better than a missing process does.
+fn kills(manager: &Host) -> Result<String> {
+    let problems = manager.api().get("/swarm/problems")?.to_string();
+    Ok(String::from_iter(
+        problems.contains("memory-kill").then_some(problems),
+    ))
+}
+
 fn cut(cluster: &Cluster, stack: &Stack, host: &str) -> Result<String> {
     let manager = cluster
         .managers()
@@ -148,6 +157,11 @@ fn cut(cluster: &Cluster, stack: &Stack, host: &str) -> Result<String> {
         await_service(service, manager)
             .with_context(|| format!("after the loss of {host}, despite {answer}"))?;
     }
+    let kills = kills(manager)?;
+    ensure!(
+        kills.is_empty() || !unsafe_ones.is_empty(),
+        "{kills}, despite {answer}"
+    );
     let recovered = safe.iter().filter(|it| it.hosts[0] == host).count();
     let needless = unsafe_ones
         .iter()
@@ -203,5 +217,10 @@ fn reboot_all(cluster: &Cluster, stack: &Stack) -> Result<String> {
         await_service(service, manager)
             .with_context(|| format!("after the reboots of {rebooted:?}: {outcome}"))?;
     }
+    let kills = kills(manager)?;
+    ensure!(
+        kills.is_empty(),
+        "{kills}, after the reboots of {rebooted:?}: {outcome}"
+    );
     Ok(format!("reboot of {} hosts: {outcome}", rebooted.len()))
 }

@@ -6,18 +6,23 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::registries::serve;
-use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, serves};
+use cluster_tests::hosts::service::serves;
 use cluster_tests::hosts::{Background, Cluster, Host, IMAGE};
 use serde_json::{Value, json};
 use std::time::Duration;
 
+use crate::full_hosts::holding;
+
 pub(super) const STACK: &str = "app";
+/// The MiB of each host, and those of them that its daemon and its containers' shells leave.
+pub(super) const MEMORY: u64 = 450;
+const FOR_TASKS: usize = 310;
 
 /// The choices of one seed.
-pub(super) struct Choices(pub(super) u64);
+pub(crate) struct Choices(pub(crate) u64);
 
 impl Choices {
-    pub(super) fn below(&mut self, bound: usize) -> usize {
+    pub(crate) fn below(&mut self, bound: usize) -> usize {
         let mut hasher = DefaultHasher::new();
         self.0.hash(&mut hasher);
         self.0 = hasher.finish();
@@ -71,6 +76,8 @@ pub(super) struct Service {
     need: Need,
     replicas: usize,
     starts_first: bool,
+    /// The MiB that each of its tasks holds.
+    memory: usize,
     /// The hosts that meet its need. It begins on the first.
     pub(super) hosts: Vec<String>,
 }
@@ -125,6 +132,7 @@ impl Service {
             } else {
                 1
             },
+            memory: choices.pick(&[1, 60, 120, 180]),
             starts_first: data == Nothing && need != Need::Port && choices.chance(50),
             hosts: [&home]
                 .into_iter()
@@ -191,7 +199,7 @@ impl Service {
     /// Its entry in the file, and that of its volume. `own` differs between hosts, and `shared` does not.
     fn entries(&self, own: &str, shared: &str, hosts: &[&str], is_at_home: bool) -> (Value, Value) {
         let (name, own) = (&self.name, format!("{own}/{}", self.name));
-        let mut service = json!({"image": IMAGE, "command": ["sh", "-c", RUN_UNTIL_STOPPED.replace('$', "$$")], "stop_grace_period": "1s"});
+        let mut service = json!({"image": IMAGE, "command": ["sh", "-c", holding(self.memory).replace('$', "$$")], "stop_grace_period": "1s"});
         let (mut labels, mut constraints, mut volume) = (Vec::new(), Vec::new(), json!({}));
         let mut mounts = match self.data {
             Data::Nothing => vec![],
@@ -250,7 +258,7 @@ impl Service {
         (service, volume)
     }
 
-    /// Checks that all its tasks run, and have all its files.
+    /// Checks that all its tasks run, and have all its files and their memory.
     pub(super) fn check(&self, manager: &Host, limit: Duration) -> Result<()> {
         let expected = format!("{}\n", self.name).repeat(self.files().len());
         for task in serves(&manager.api(), &self.full_name(), self.replicas, limit)? {
@@ -260,6 +268,7 @@ impl Service {
             );
             let found = manager.cli_words(&line, &self.files())?;
             ensure!(found.trim() == expected.trim(), "a task has {found:?}");
+            manager.cli_words(&line.replace("cat /dev/null", "pidof dd"), &[])?;
         }
         Ok(())
     }
@@ -279,9 +288,20 @@ impl Stack {
         );
         let mut shuffled = hosts.clone();
         shuffled.rotate_left(choices.below(hosts.len()));
-        let services = Vec::from_iter(
+        let mut services = Vec::from_iter(
             (0..4 + choices.below(3)).map(|it| Service::generate(it, choices, &shuffled, risk)),
         );
+        // The hosts must hold what begins on them, also during the updates below.
+        let mut loads = std::collections::BTreeMap::<String, usize>::new();
+        for service in &mut services {
+            let load = loads.entry(service.hosts[0].clone()).or_default();
+            let tasks = service.replicas
+                * (1 + usize::from(service.starts_first || service.need == Need::OldSpec));
+            if *load + tasks * service.memory > FOR_TASKS {
+                service.memory = 1;
+            }
+            *load += tasks * service.memory;
+        }
         let (own, shared) = (cluster.own_path()?, cluster.dir().join("shared"));
         let (own, mut others) = (own.display().to_string(), Vec::new());
         for service in &services {
