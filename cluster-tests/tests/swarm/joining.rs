@@ -333,13 +333,15 @@ impl LateJoiner {
             "a service without auto-rebalance moved: {}",
             summary(api, "stays")?
         );
-        let more = cluster
-            .host("m1")
-            .cli_words("service rebalance --dry-run moves", &[])?;
-        ensure!(
-            !more.contains("w3"),
-            "the service is still unbalanced: {more}"
-        );
+        let tasks = serving(api, "moves")?;
+        for node in cluster.nodes()?.values() {
+            let there = tasks.iter().filter(|it| it["NodeID"] == node["ID"]);
+            ensure!(
+                (2..=3).contains(&there.count()),
+                "the service is still unbalanced: {}",
+                summary(api, "moves")?
+            );
+        }
         Ok(())
     }
 }
