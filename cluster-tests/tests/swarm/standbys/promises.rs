@@ -258,10 +258,14 @@ fn all_cells() -> Result<()> {
     let work = || {
         let mut failed = Vec::new();
         while let Some((name, (promise, mode, way))) = next() {
-            match promise
-                .exception(mode, way)
-                .ok_or_else(|| checks::run(promise, mode, way))
-            {
+            let run = || {
+                checks::run(promise, mode, way)?;
+                match promise == Promise::OldCopy {
+                    true => checks::expiry(mode, way).context("expiry"),
+                    false => Ok(()),
+                }
+            };
+            match promise.exception(mode, way).ok_or_else(run) {
                 Ok(why) => println!("{name}: does not apply. {why}"),
                 Err(Ok(())) => println!("{name}: holds"),
                 Err(Err(error)) => {

@@ -35,6 +35,48 @@ pub(super) fn run(promise: Promise, mode: Mode, way: Way) -> Result<()> {
     site.swarm.take_down()
 }
 
+/// The other half of [`Promise::OldCopy`]: a host that needs its room deletes a copy only if its way proves it spare.
+pub(super) fn expiry(mode: Mode, way: Way) -> Result<()> {
+    let site = Site::start(mode, way)?;
+    site.is_copied()?;
+    let (primary, other) = site.workers()?;
+    site.takes_way()?;
+    // No comparison can now prove that the volume has the old copy's data.
+    site.run("echo replaced >files/table; sync files/table")?;
+    site.recovers()?;
+    let holder = if way.goes_back(mode) { other } else { primary };
+    let is_spare = match way {
+        Way::Move | Way::Reboot => true,
+        Way::Failover => mode == Mode::SyncWrite,
+        Way::Use | Way::Restore => false,
+    };
+    make_due(&site, holder)?;
+    match is_spare {
+        true => eventually("the old copy is gone", DEADLINE, || {
+            sh(holder, "! ls data/volumes | grep .")
+        })
+        .map(drop)?,
+        false => keeps_retired(holder, "data", "files/note", b"small\n")?,
+    }
+    site.swarm.take_down()
+}
+
+/// Leaves the host's disk nearly full, and waits for the deletions that this makes due.
+fn make_due(site: &Site, host: &Host) -> Result<()> {
+    site.swarm.check_disks()?;
+    sh(
+        host,
+        "fallocate -l $(($(stat -f -c '(%a - %b / 100) * %S' data))) data/filler",
+    )?;
+    eventually("the leader knows of the full disk", DEADLINE, || {
+        let problems = site.manager().api().get("/swarm/doctor")?.to_string();
+        ensure!(problems.contains("disk-full"), "{problems}");
+        Ok(())
+    })?;
+    sleep(THREE_REPORTS);
+    Ok(())
+}
+
 fn same_bytes(site: &Site) -> Result<()> {
     let expected = site.describe()?;
     if site.mode.has_standby() {
@@ -185,7 +227,10 @@ fn old_copy(site: &Site) -> Result<()> {
         }
     }
     site.recovers()?;
-    sleep(THREE_REPORTS);
+    match site.swarm.check_disks() {
+        Ok(()) => make_due(site, primary)?,
+        Err(_) => sleep(THREE_REPORTS),
+    }
     keeps_retired(primary, "data", "own", b"only here")
 }
 
