@@ -11,8 +11,9 @@ use model::container::MountKind;
 use model::control::{Query, Selector};
 use model::stack::{Stack, StackCause, StackRevision};
 use model::volume::copies::MAX_COPIES;
+use model::volume::standby::MAX_SYNC_VOLUMES;
 use model::{Availability, Claim, Feature, Node, NodeState};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Arc;
@@ -81,10 +82,27 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
         outdated: outdated.map(|it| it.hostname().into()).unwrap_or_default(),
         keeps_together: nodes.iter().all(|node| node.has(Feature::OneHost)),
         hosts: active.len() as u64,
+        sync_room: sync_room(&active, &claims),
         host_names,
         round_trip: i64::try_from(median.as_nanos()).unwrap_or(i64::MAX),
         volumes: volumes.into_iter().cloned().collect(),
     }))
+}
+
+/// See [`StackProtection::sync_room`].
+fn sync_room(active: &[&Node], claims: &[Arc<Claim>]) -> Option<u64> {
+    let mut counts = BTreeMap::from_iter(active.iter().map(|it| (&it.id, 0)));
+    for claim in claims {
+        let Some(state) = claim.standbys.as_ref().filter(|it| it.policy.is_sync) else {
+            continue;
+        };
+        for node in state.members.iter().map(|it| &it.node).chain([&claim.node]) {
+            counts.entry(node).and_modify(|count| *count += 1);
+        }
+    }
+    let mut least = Vec::from_iter(counts.into_values());
+    least.sort_unstable();
+    Some(MAX_SYNC_VOLUMES.saturating_sub(*least.get(1)?) as u64)
 }
 
 /// After a rollback or a return, the volumes that only the undone revisions had are out of date too.

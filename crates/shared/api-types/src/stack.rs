@@ -58,6 +58,8 @@ go_json! {
         hosts: u64 = "Hosts",
         /// The median of the round trips from this manager to the other ones, in nanoseconds; 0 if none has answered.
         round_trip: i64 = "RoundTrip",
+        /// How many more synchronous volumes two active nodes can both take. It is omitted with one node, and before 0.7.0.
+        sync_room: Option<u64> = "SyncRoom" omitempty,
         /// The volumes with the stack's prefix that have a claim, or data on some node.
         volumes: Vec<String> = "Volumes",
         /// More about the stack's volumes, and about those that the request names. Daemons before 0.7.0 omit it.

@@ -95,14 +95,14 @@ fn said(store: &Store, after: Duration) -> [String; 2] {
 
 #[test]
 fn a_volume_that_waits_for_a_standby_is_not_told_to_replace_its_label() {
-    let mut store = swarm();
-    let advises_label = |store: &Store| {
-        let all = list(store, &Facts::default(), HOUR);
-        let note = all
-            .iter()
-            .find(|it| Kind::of(it) == Some(Kind::VolumeUnprotected));
-        note.unwrap().remedy.contains("copies=1")
+    let remedy = |store: &Store| {
+        let mut all = list(store, &Facts::default(), HOUR).into_iter();
+        let note = all.find(|it| Kind::of(it) == Some(Kind::VolumeUnprotected));
+        note.unwrap().remedy
     };
+    assert!(remedy(&swarm()).starts_with("no service mounts it"));
+    let (mut store, _) = with_service(Mode::Replicated { replicas: Some(1) });
+    let advises_label = |store: &Store| remedy(store).contains("copies=1");
     assert!(advises_label(&store));
     let change = model::volume::standby::StandbyChange::Set {
         volume: "data".into(),

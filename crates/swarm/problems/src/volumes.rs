@@ -87,7 +87,7 @@ pub(crate) fn of_swarm(
             && is_unprotected(claim)
             && !view.has_disposable_data(claim)
         {
-            own.push(unprotected(claim, state));
+            own.push(unprotected(claim, state, mounted.has(claim)));
         }
         own.into_iter().for_each(|it| add(&claim.volume, it));
     }
@@ -138,10 +138,16 @@ pub fn is_unprotected(claim: &Claim) -> bool {
     claim.state != ClaimState::New && !is_backed_up && !has_standby(claim)
 }
 
-fn unprotected(claim: &Claim, state: &VolumeBackups) -> Problem {
+fn unprotected(claim: &Claim, state: &VolumeBackups, is_mounted: bool) -> Problem {
     let volume = &claim.volume;
     let text =
         format!("volume {volume} has neither a backup nor a standby, so it is lost with its host");
+    if !is_mounted {
+        let remedy = format!(
+            "no service mounts it: deploy its service again, or run 'starling volume rm {volume}' if you no longer need it"
+        );
+        return Kind::VolumeUnprotected.note(volume, text, remedy);
+    }
     let first = match state.destination {
         Some(_) => String::new(),
         None => format!("{SET_DESTINATION}, and "),

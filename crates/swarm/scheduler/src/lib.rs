@@ -47,7 +47,7 @@ pub use one_host::{OneHost, gather, too_large};
 pub use place::next_chance;
 pub use protection::{Protection, VolumeGroups};
 pub use rebalance::rebalance;
-pub use sync_volumes::{MAX_SYNC_VOLUMES, SyncVolumes, asks_for_sync, is_sync};
+pub use sync_volumes::{SyncVolumes, asks_for_sync, is_sync};
 
 use filter::PlacementRules;
 use index::Index;

@@ -7,9 +7,10 @@
 use crate::filter::{Demand, NodeWithUsage, takes_tasks};
 use crate::memory::{is_half_full, may_have_lacked_memory};
 use crate::place::Awaited;
-use crate::{MAX_SYNC_VOLUMES, asks_for_sync, ports};
+use crate::{asks_for_sync, ports};
 use model::service::UpdateState;
 use model::task::{ReplaceReason, Resources};
+use model::volume::standby::MAX_SYNC_VOLUMES;
 use model::{Change, Claim, Node, NodeId, NodeState, Service, ServiceId, Task, TaskState};
 use std::cell::OnceCell;
 use std::cmp::Reverse;

@@ -3,14 +3,10 @@
 //! The limit holds back only what is new: a first claim, a new label, and a group's first standbys. So it never stops
 //! a failover or a service that has run before, and a node may exceed it.
 
-use model::volume::standby::Policy;
+use model::volume::standby::{MAX_SYNC_VOLUMES, Policy};
 use model::{Claim, Node, NodeId, ServiceSpec};
 use std::collections::BTreeMap;
 use store::Store;
-
-/// The most synchronous volumes of which one node is the primary or a standby. Each takes up to 31 threads there,
-/// which count against no container's limits.
-pub const MAX_SYNC_VOLUMES: usize = 64;
 
 /// Whether its label asks for synchronous standbys.
 pub fn asks_for_sync(spec: &ServiceSpec) -> bool {

@@ -331,6 +331,22 @@ pub(crate) async fn warnings_of_removal(session: &Session, node: &str) -> Vec<St
     read.await.unwrap_or_default()
 }
 
+/// Whether the managers move the volume of a drained node.
+async fn leaves_by_itself(session: &Session, claim: &VolumeClaim) -> bool {
+    let mut automatic = claim.standbys.iter().filter(|it| it.automatic);
+    if !automatic.any(|it| it.members.iter().any(|it| it.reachable && it.age.is_some())) {
+        return false;
+    }
+    let read = async {
+        let path = console::session::object("/services", &claim.service, "")?;
+        let service: api_types::service::Service = session.client.get(&path, &[]).await?;
+        // Managers that cannot move it have no history of moves either.
+        let _: serde_json::Value = session.client.get("/swarm/relocations", &[]).await?;
+        Result::Ok((service.spec.labels).contains_key(notation::mounts::PROTECTED_LABEL))
+    };
+    read.await.unwrap_or(false)
+}
+
 /// Warns about tasks that cannot leave a node that was just drained, and of the copies that drains have left. Errors
 /// are ignored, since the drain has succeeded.
 pub(crate) async fn warn_of_drain(session: &mut Session, node: &str) {
@@ -341,6 +357,13 @@ pub(crate) async fn warn_of_drain(session: &mut Session, node: &str) {
     }
     let claims = claims.into_iter().flat_map(|ours| ours.claims);
     for claim in claims.filter(|claim| claim.node_id == node) {
+        if leaves_by_itself(session, &claim).await {
+            session.console.line_err(format!(
+                "volume {} moves to its standby, and its tasks stop until then: 'starling volume ls' shows the move",
+                claim.volume
+            ));
+            continue;
+        }
         session.console.line_err(format!(
             "WARNING: volume {} of service {} is on {}: its tasks stop, and wait until the node is active again or 'starling volume move' has moved it",
             claim.volume, claim.service, claim.host

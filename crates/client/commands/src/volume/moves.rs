@@ -249,7 +249,7 @@ fn phase(moved: &VolumeMove) -> String {
     let bytes = bytes_of(moved.bytes, moved.total);
     match moved.phase.as_str() {
         _ if !moved.undoes.is_empty() && moved.phase != "done" => format!("moving back{bytes}"),
-        "waiting" => "waiting for other moves".into(),
+        "waiting" => "waiting for other moves, or for a backup of it".into(),
         "copying" => format!("copying{bytes}"),
         "stopping" => "stopping its tasks".into(),
         "finishing" => format!("copying changes and verifying{bytes}"),

@@ -358,6 +358,22 @@ fn distant_hosts_get_rounds_but_no_measurement_takes_sync_away() {
 }
 
 #[test]
+fn a_deploy_warns_if_no_two_hosts_have_room_for_its_synchronous_volumes() {
+    let db = service("db", "named:/d");
+    for (room, flags, warns) in [
+        (0, "--protect", true),
+        (1, "--protect", false),
+        (0, "--protect=rounds", false),
+    ] {
+        let mut swarm = Swarm::with(&[]);
+        swarm.facts.swarm.sync_room = Some(room);
+        swarm.deploy(&db, flags).unwrap();
+        let said = &swarm.said;
+        assert_eq!(said.contains("they get no standbys"), warns, "{said}");
+    }
+}
+
+#[test]
 fn services_behave_as_under_compose() {
     let mut swarm = Swarm::with(&[]);
     let proxy = "proxy: {image: i, network_mode: host, restart: always, command: 'to localhost:80'}, metrics: {image: i, network_mode: host}";

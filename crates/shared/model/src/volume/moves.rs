@@ -75,7 +75,7 @@ pub enum Fault {
 /// The phases of a move, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Its nodes are busy with other moves.
+    /// Its nodes are busy with other moves, or a backup of it runs.
     Waiting,
     /// The first pass, while the tasks run.
     Copying,

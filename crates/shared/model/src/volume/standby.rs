@@ -24,6 +24,9 @@ pub use policy::{Policy, STANDBY_LABEL};
 use crate::{Claim, Mark, MoveId, NodeId, StandbyId, Timestamp};
 use std::time::Duration;
 
+/// The most synchronous volumes of which one node is the primary or a standby. Each takes up to 31 threads there,
+/// which count against no container's limits.
+pub const MAX_SYNC_VOLUMES: usize = 64;
 /// How long an automatic failover waits for a host that has shut down without a last round. It outlasts the reboot of a
 /// server with slow firmware.
 pub const SHUTDOWN_WAIT: Duration = Duration::from_secs(600);

@@ -237,10 +237,14 @@ fn has_room_for_sync(
     let id = old.map_or_else(|| "new".into(), |it| it.id.clone());
     let slots = 1..=spec.concurrent_tasks().clamp(1, store::MAX_EMPTY_SLOTS);
     let volumes = slots.flat_map(|slot| spec.volumes_of_slot(&id, slot));
+    // A removed service that comes back is not new, and a refusal would keep it down.
+    let returns = |claim: &model::Claim| {
+        old.is_none() && claim.standbys.is_some() && claim.service == spec.name
+    };
     let mut added = BTreeMap::<_, BTreeSet<_>>::new();
     for claim in volumes
         .filter_map(|it| view.claim(&it.name))
-        .filter(|it| !is_sync(view, it))
+        .filter(|it| !is_sync(view, it) && !returns(it))
     {
         added.entry(&claim.node).or_default().insert(&claim.volume);
     }

@@ -257,6 +257,15 @@ fn summarize(work: &mut Work<'_>, standby: &str) {
             _ => Some(format!("{apart}, so standbys do not get every write: --protect=sync loses none, but each then waits that long")),
         });
     }
+    let new = rows
+        .iter()
+        .filter(|it| it.standby.contains("sync=") && !swarm.volumes.contains(&it.name));
+    let new = BTreeSet::from_iter(new.map(|it| &it.name)).len() as u64;
+    if let Some(room) = swarm.sync_room.filter(|room| new > *room) {
+        warnings.push(format!(
+            "no two hosts have room for {new} more synchronous volumes, only for {room}, so they get no standbys: add a host, or use --protect=rounds"
+        ));
+    }
     let lines = backups::summary(work);
     work.report.summary.extend(lines);
     let lacking = [

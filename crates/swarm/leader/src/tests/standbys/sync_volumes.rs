@@ -2,7 +2,7 @@
 
 use super::in_step::{ask, with_sync};
 use super::*;
-use scheduler::MAX_SYNC_VOLUMES;
+use model::volume::standby::MAX_SYNC_VOLUMES;
 
 const SYNC: &str = "sync=commit,failover=auto";
 
@@ -79,4 +79,18 @@ fn a_full_node_stops_no_stored_service_no_failover_and_no_next_standby() {
         (s.h.placements(&s.db).as_str(), s.nodes().as_str()),
         ("c:1", "cb")
     );
+}
+
+#[test]
+fn a_removed_service_comes_back_although_others_have_taken_its_room() {
+    let mut s = with_sync(SYNC);
+    let spec = labelled(on(&with_volumes("site", 1, 2), "a"), SYNC);
+    let id = s.h.start(spec.clone());
+    s.pass(5);
+    s.h.execute(Write::RemoveService(id)).unwrap();
+    s.pass(30);
+    store(&mut s, "other", "a", MAX_SYNC_VOLUMES - 1);
+    let id = s.h.start(spec);
+    s.pass(5);
+    assert_eq!(s.h.placements(&id), "a:1");
 }

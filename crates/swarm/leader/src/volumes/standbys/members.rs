@@ -151,7 +151,7 @@ impl<'a> Pass<'a> {
         // A group above the limit is exempt, because only an earlier release can have accepted it.
         let is_exempt = wanted.claims.iter().any(has_had_one)
             || wanted.policy.is_some_and(|it| it.needs_standby)
-            || volumes > scheduler::MAX_SYNC_VOLUMES;
+            || volumes > model::volume::standby::MAX_SYNC_VOLUMES;
         let counts = self
             .sync_volumes
             .get_or_insert_with(|| SyncVolumes::of(view));

@@ -3,9 +3,9 @@
 //! Times are durations since this manager took office, on a monotonic clock. So whatever is not known, such as the last
 //! grant of an earlier leader, counts as having happened then.
 
+mod departure;
 mod disposal;
 mod failover;
-mod full_disk;
 mod groups;
 mod in_step;
 mod members;
@@ -65,6 +65,8 @@ struct Notes {
     due_since: Option<Duration>,
     /// Since when the primary's disk is nearly full.
     full_since: Option<Duration>,
+    /// Whether a move has begun since the primary's node was drained.
+    has_tried_to_leave: bool,
     /// When the primary reported that it has the volumes, if its last report says so.
     intact: Option<Duration>,
     /// The dropped members at the primary's last report.
@@ -166,6 +168,9 @@ impl Coordinator {
                     changes.extend(self.begin_failover(&mut pass, &group, &wanted));
                     if changes.is_empty() {
                         changes = self.leave_full_disk(&mut pass, &group);
+                    }
+                    if changes.is_empty() {
+                        changes = self.leave_drained_node(&mut pass, &group, &wanted);
                     }
                     has_begun |= !changes.is_empty();
                 }

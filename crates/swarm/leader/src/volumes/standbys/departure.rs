@@ -1,14 +1,16 @@
-//! Moves a group whose failover is automatic to its standby, if its own disk stays full.
+//! Moves a group whose failover is automatic to its standby, if its own host is up but cannot serve it: the disk stays
+//! full, or the host of a protected stack is drained.
 
 use super::Coordinator;
-use super::groups::Group;
+use super::groups::{Group, Wanted};
 use super::members::Pass;
 use super::primary::is_ready;
 use crate::requests::decide_own;
 use model::control::Write;
 use model::volume::moves::Phase;
 use model::volume::standby::Member;
-use model::{Change, Feature, Intent};
+use model::{Availability, Change, Feature, Intent};
+use notation::mounts::PROTECTED_LABEL;
 use std::time::Duration;
 
 /// How long the disk must be full. Meanwhile its host removes what it can.
@@ -17,6 +19,54 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const MOVE_AGAIN: Duration = Duration::from_secs(3600);
 
 impl Coordinator {
+    /// A standby that is current, and whose host has the memory and the disk.
+    fn receiver<'a>(&self, pass: &Pass<'_>, group: &Group<'a>) -> Option<&'a Member> {
+        let (view, now) = (pass.view, pass.now);
+        let weight = crate::reboots::weight(view, group.claims[0]);
+        group.state.members.iter().find(|member| {
+            let is_current = match group.state.policy.is_sync {
+                true => self.is_in_step(view, group.state, member, now),
+                false => self.has_copy(view, member, now),
+            };
+            is_current
+                && (view.node(&member.node)).is_some_and(|it| !it.disk_nearly_full())
+                && view.memory(&member.node).shortfall(weight) == 0
+        })
+    }
+
+    /// Makes one move for each drain, so that one that fails or is undone does not repeat. A reboot makes its own.
+    pub(super) fn leave_drained_node(
+        &mut self,
+        pass: &mut Pass<'_>,
+        group: &Group<'_>,
+        wanted: &Wanted<'_>,
+    ) -> Vec<Change> {
+        let (view, node) = (pass.view, group.node());
+        let is_drained =
+            (view.node(node)).is_some_and(|it| it.spec.availability == Availability::Drain);
+        let notes = self.notes(group);
+        notes.has_tried_to_leave &= is_drained;
+        let is_due = is_drained
+            && !notes.has_tried_to_leave
+            && view.has(Feature::Relocations)
+            && group.state.needs_lease()
+            && is_ready(view, group)
+            && !view.is_being_rebooted(node)
+            && (wanted.mounters.iter()).any(|it| it.spec.labels.contains_key(PROTECTED_LABEL))
+            && group.claims.iter().all(|it| it.allows(Intent::Change));
+        let Some(member) = is_due.then(|| self.receiver(pass, group)).flatten() else {
+            return Vec::new();
+        };
+        let write = Write::MoveVolume {
+            volume: group.claims[0].volume.clone(),
+            receiver: Some(member.node.clone()),
+            avoid: Vec::new(),
+        };
+        let changes = decide_own(view, pass.wall, pass.ids, write).unwrap_or_default();
+        self.notes(group).has_tried_to_leave = !changes.is_empty();
+        changes
+    }
+
     pub(super) fn leave_full_disk(
         &mut self,
         pass: &mut Pass<'_>,
@@ -38,21 +88,7 @@ impl Coordinator {
             return Vec::new();
         }
         let claim = group.claims[0];
-        let has_room = |member: &&Member| {
-            let is_current = match group.state.policy.is_sync {
-                true => self.is_in_step(view, group.state, member, now),
-                false => self.has_copy(view, member, now),
-            };
-            is_current
-                && view
-                    .node(&member.node)
-                    .is_some_and(|it| !it.disk_nearly_full())
-                && view
-                    .memory(&member.node)
-                    .shortfall(crate::reboots::weight(view, claim))
-                    == 0
-        };
-        let Some(member) = group.state.members.iter().find(has_room) else {
+        let Some(member) = self.receiver(pass, group) else {
             return Vec::new();
         };
         let is_recent = |at| wall.since(at) < MOVE_AGAIN;
