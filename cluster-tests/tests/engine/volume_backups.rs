@@ -182,7 +182,9 @@ fn a_restore_test_that_is_canceled_or_loses_its_daemon_leaves_nothing_behind() -
 fn a_first_backup_that_cannot_be_read_back_does_not_count() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let sh = |script: &str| sh(cluster.host("m1"), &format!("exec 2>&1; {script}"));
-    let fill = format!("starling run --rm -v data:/data {IMAGE} sh -c 'seq 100000 >/data/rows'");
+    // Its pack is too large for the sample by which each backup finds and repairs damage.
+    sh("head -c 9M /dev/urandom >rows")?;
+    let fill = format!("starling run --rm -v data:/data -v $PWD/rows:/rows {IMAGE} cp /rows /data");
     sh(&format!(
         "mkdir backups; echo correct horse battery | starling backup set $PWD/backups --passphrase-file -
         {fill}; starling volume backup create data; starling volume rm data"

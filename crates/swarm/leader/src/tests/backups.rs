@@ -36,7 +36,7 @@ fn writer(name: &str, volumes: &[&str], labels: &[(&str, &str)]) -> ServiceSpec 
     labeled(spec, labels)
 }
 
-fn destination(path: &str, paused: bool) -> VolumeBackupChange {
+pub(super) fn destination(path: &str, paused: bool) -> VolumeBackupChange {
     let location = Location {
         destination: path.into(),
         s3: None,
@@ -86,13 +86,13 @@ fn harness() -> Harness {
 
 impl Harness {
     /// Returns the refusal, or an empty text.
-    fn ask_backups(&mut self, change: VolumeBackupChange) -> String {
+    pub(super) fn ask_backups(&mut self, change: VolumeBackupChange) -> String {
         let answer = self.execute(Write::VolumeBackups(change));
         self.settle();
         answer.err().map(|it| it.to_string()).unwrap_or_default()
     }
 
-    fn ask_backup(&mut self, volume: &str) -> String {
+    pub(super) fn ask_backup(&mut self, volume: &str) -> String {
         self.ask_backups(VolumeBackupChange::Request(volume.into()))
     }
 

@@ -78,6 +78,21 @@ fn nothing_starts_a_service_on_volumes_that_are_half_switched() {
 }
 
 #[test]
+fn no_backup_begins_while_the_volumes_are_switched() {
+    let mut h = shop_with_volume();
+    let destination = crate::tests::backups::destination("/backups", false);
+    assert_eq!(h.ask_backups(destination), "");
+    h.execute(step(&h, 1, 1, RestorePhase::Stopping)).unwrap();
+    assert_eq!(running(&mut h), [0, 1]);
+    assert_eq!(h.ask_backup("data"), "");
+    let runs = |h: &Harness| h.store.claim("data").unwrap().backup_run().is_some();
+    assert!(!runs(&h));
+    h.execute(step(&h, 1, 2, RestorePhase::Succeeded)).unwrap();
+    h.settle();
+    assert!(runs(&h));
+}
+
+#[test]
 fn an_open_restore_outlives_the_services_of_its_stack() {
     let mut h = shop_with_volume();
     h.execute(step(&h, 1, 1, RestorePhase::Stopping)).unwrap();
