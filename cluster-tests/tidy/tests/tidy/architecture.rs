@@ -14,7 +14,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("access", &["notation", "model", "store"]),
     ("orchestrator", &["notation", "model", "store"]),
     ("allocator", &["model", "store"]),
-    ("scheduler", &["model", "store"]),
+    ("scheduler", &["notation", "model", "store"]),
     (
         "problems",
         &[

@@ -2,9 +2,12 @@
 
 use crate::filter::takes_tasks;
 use crate::one_host::sum;
+use model::node::Away;
 use model::task::Resources;
-use model::{Claim, NodeId, NodeState, ServiceId};
+use model::{Availability, Claim, Node, NodeId, NodeState, ServiceId};
+use notation::mounts::PROTECTED_LABEL;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use store::Store;
 
@@ -31,10 +34,17 @@ fn next_node<'a>(view: &'a Store, claim: &'a Claim) -> Option<&'a NodeId> {
         return Some(&failover.to.node);
     }
     let state = claim.standbys.as_deref().filter(|it| it.needs_lease())?;
-    if view
-        .node(&claim.node)
-        .is_some_and(|it| it.status.state != NodeState::Down)
-    {
+    // The other tasks of such a node are replaced before its volumes leave.
+    let is_leaving = |node: &Arc<Node>| {
+        let is_protected = || {
+            let service = view.service_by_name(&claim.service);
+            service.is_some_and(|it| it.spec.labels.contains_key(PROTECTED_LABEL))
+        };
+        node.status.state == NodeState::Down
+            || node.status.away == Away::Host
+            || (node.spec.availability == Availability::Drain && is_protected())
+    };
+    if !view.node(&claim.node).is_none_or(is_leaving) {
         return None;
     }
     let able = state.members.iter().find(|member| {

@@ -196,3 +196,13 @@ fn a_restored_swarm_lets_no_copy_expire() {
     claim.restore();
     assert!(claim.retired.iter().all(|it| claim.spare(it).is_none()));
 }
+
+#[test]
+fn a_last_round_leaves_no_copy_that_expires() {
+    let mut s = Swarm::newest(AUTO);
+    s.leave(model::node::Away::Host);
+    s.edit = outages::last_round;
+    s.pass(5);
+    assert!(s.claim().retired[0].is_handed_over);
+    assert_eq!(s.expiring(SPARE_LIFE, &["a"]), 0);
+}

@@ -41,6 +41,19 @@ fn a_pending_failover_keeps_its_room() {
 }
 
 #[test]
+fn the_room_is_kept_from_when_the_primary_begins_to_shut_down() {
+    let mut s = sized(AUTO);
+    let app = s.h.start_weighed("a", replicated("app", 1), 700);
+    s.h.start_weighed("b", replicated("x", 1), 1_000);
+    s.h.start_weighed("c", replicated("y", 1), 400);
+    s.leave(model::node::Away::Host);
+    s.pass(5);
+    assert_eq!(s.claim().node.as_str(), "a");
+    let reason = s.h.reason(&app);
+    assert!(reason.contains("insufficient memory"), "{reason}");
+}
+
+#[test]
 fn what_if_names_the_host_that_would_run_out_of_memory() {
     let mut s = sized(AUTO);
     let other = s.h.start_weighed("c", replicated("other", 1), 800);

@@ -6,7 +6,7 @@ use model::volume::standby::{Fault, SHUTDOWN_WAIT};
 
 const BROKEN: &str = "its volume data cannot be written";
 
-fn last_round(_: &str, orders: &Orders, report: &mut Report) -> bool {
+pub(super) fn last_round(_: &str, orders: &Orders, report: &mut Report) -> bool {
     let standbys = orders.primaries.iter().flat_map(|it| &it.standbys);
     report.complete = standbys.map(|it| it.copy.clone()).collect();
     true
@@ -23,7 +23,7 @@ fn dead_disk(node: &str, orders: &Orders, report: &mut Report) -> bool {
 
 impl Swarm {
     /// The primary announces that its daemon or its host stops.
-    fn leave(&mut self, away: Away) {
+    pub(super) fn leave(&mut self, away: Away) {
         let (node, session) = ("a".into(), self.h.session("a"));
         self.h.step(Input::Leaves {
             node,
