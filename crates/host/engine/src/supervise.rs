@@ -49,7 +49,10 @@ pub(crate) async fn run(
             }
             Some(Event::Fencing { id, run, fencing }) => engine.note_fencing(&id, run, fencing),
             Some(Event::SupervisorLost) | None => {
-                tracing::error!("lost the container supervisor; starting a new one");
+                // At the host's shutdown, it exits after its last container.
+                if !engine.0.closing.load(Ordering::Acquire) {
+                    tracing::error!("lost the container supervisor; starting a new one");
+                }
                 reports = engine.reconnect(&config).await;
             }
         }

@@ -2,6 +2,7 @@
 //! [`model::volume::standby::lease`] has the rules.
 
 mod copy;
+mod failure_log;
 mod hangs;
 mod host;
 mod last_round;

@@ -1,5 +1,6 @@
 //! Keeps one standby copy: fetches its rounds, reads it back, and reserves it for a move or a failover.
 
+use super::failure_log::FailureLog;
 use super::streams::Streams;
 use super::{StandbyState, plain};
 use crate::moves::{
@@ -158,11 +159,23 @@ impl Keeper {
 
     async fn keep_reading(&self) {
         let (mut state, mut pause) = (ReadBack::default(), FIRST_READ_BACK);
+        let mut log = FailureLog::default();
         loop {
             sleep(pause).await;
             let id = self.order.borrow().primary.copy.to_string();
             if self.order.borrow().is_sync {
-                pause = self.compare_daily(id).await;
+                pause = match self.compare_daily(id).await {
+                    Ok(pause) => {
+                        log = FailureLog::default();
+                        pause
+                    }
+                    Err(error) => {
+                        let what = "cannot compare a standby copy with its volumes";
+                        let volumes = self.order.borrow().volumes.join(",");
+                        log.note(what, &volumes, &error.to_string(), boot_time());
+                        LONGEST_RETRY
+                    }
+                };
                 continue;
             }
             let read = with_engine(&self.moves.engine, move |engine| {
@@ -185,16 +198,13 @@ impl Keeper {
     }
 
     /// Compares a synchronous copy with its volumes, if the daily comparison is due. Returns the pause until the next call.
-    async fn compare_daily(&self, id: String) -> Duration {
+    async fn compare_daily(&self, id: String) -> std::io::Result<Duration> {
         let canceling = Canceling(Arc::default());
         let transfer = Arc::clone(&canceling.0);
         let compared = with_engine(&self.moves.engine, move |engine| {
             engine.compare_standby_daily(&id, &transfer)
         });
-        compared.await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot compare a standby copy with its volumes");
-            LONGEST_RETRY
-        })
+        compared.await
     }
 
     /// Compares a small synchronous copy with its volumes before the primary's last round. Returns whether the comparison
@@ -218,7 +228,7 @@ impl Keeper {
     /// change.
     async fn keep_working(&self) {
         let (mut retry, mut is_seeded) = (FIRST_RETRY, self.order.borrow().is_sync);
-        let mut previous = Job::Follow;
+        let (mut previous, mut log) = (Job::Follow, FailureLog::default());
         while self.order.has_changed().is_ok() {
             let (order, began) = (self.order.borrow().clone(), boot_time());
             if !is_seeded && order.job == Job::Follow {
@@ -244,14 +254,13 @@ impl Keeper {
                 Job::Reserve(id) => self.reserve(&order, id).await,
             };
             let error = done.err().map(|it| it.to_string());
-            if self.error.send_replace(error.clone()) != error
-                && let Some(error) = &error
-            {
-                tracing::warn!(
-                    volumes = order.volumes.join(","),
-                    error,
-                    "cannot update a standby copy"
-                );
+            self.error.send_replace(error.clone());
+            match &error {
+                Some(error) => {
+                    let volumes = order.volumes.join(",");
+                    log.note("cannot update a standby copy", &volumes, error, boot_time());
+                }
+                None => log = FailureLog::default(),
             }
             self.state.news.notify_one();
             if error.is_none() {

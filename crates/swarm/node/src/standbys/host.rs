@@ -204,7 +204,10 @@ impl StandbyState {
     }
 
     pub(super) async fn enforce_or_warn(&self, term: &str) {
-        if let Err(error) = self.enforce(term).await {
+        // The orders precede a volume that arrives, and outlast one that has left. A missing one is a fault in the report.
+        if let Err(error) = self.enforce(term).await
+            && error.kind() != io::ErrorKind::NotFound
+        {
             tracing::warn!(%error, "cannot renew the lease of a volume");
         }
     }
@@ -317,7 +320,8 @@ impl StandbyState {
                 Err(_) => Progress::Failed,
             });
             if let Err(error) = served {
-                tracing::warn!(%node, %error, "cannot send a snapshot to a standby");
+                // The standby warns if that lasts.
+                tracing::info!(%node, %error, "cannot send a snapshot to a standby");
             }
         });
         source.rounds.insert(id, AbortOnDropHandle::new(round));

@@ -1,5 +1,6 @@
 //! Keeps the streams of a synchronous copy connected.
 
+use super::failure_log::FailureLog;
 use super::reach::Reach;
 use crate::moves::{Moves, relay};
 use engine::boot_time;
@@ -119,6 +120,7 @@ impl Streams {
     }
 
     async fn keep_connected(self: &Arc<Self>, moves: &Moves, order: &Standby, name: &str) {
+        let mut log = FailureLog::default();
         loop {
             let request = RoundRequest {
                 copy: order.primary.copy.to_string(),
@@ -135,12 +137,17 @@ impl Streams {
                     2 * CONNECT_AGAIN,
                 ),
             };
-            if let Some(error) = error
-                && lock(&self.errors)
-                    .insert(name.into(), error.clone())
-                    .is_none()
-            {
-                tracing::warn!(volume = name, error, "a standby has no stream of changes");
+            if let Some(error) = error {
+                let earlier = lock(&self.errors).insert(name.into(), error.clone());
+                if earlier.is_none() {
+                    log = FailureLog::default();
+                }
+                log.note(
+                    "a standby has no stream of changes",
+                    name,
+                    &error,
+                    boot_time(),
+                );
             }
             sleep(pause).await;
         }
