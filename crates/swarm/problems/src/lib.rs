@@ -169,11 +169,14 @@ pub fn by_cause(all: Vec<Problem>) -> Vec<Problem> {
     const MAX_NAMES: usize = 8;
     let likeness = |it: &Problem| {
         let general = |text: &str| text.replace(&it.volume, "\0");
+        // The last clause of such a problem is the age of its copy, and not its cause.
+        let cause =
+            (it.text.rsplit_once(", and ")).filter(|_| Kind::of(it) == Some(Kind::StandbyFailing));
         (!it.volume.is_empty()).then(|| {
             (
                 it.kind.clone(),
                 it.severity,
-                general(&it.text),
+                general(cause.map_or(&it.text, |it| it.0)),
                 general(&it.remedy),
             )
         })

@@ -112,3 +112,27 @@ fn problems_that_differ_only_in_their_volume_are_one_finding() {
         ]
     );
 }
+
+#[test]
+fn the_standbys_on_one_lost_host_are_one_finding_whatever_their_ages() {
+    let of = |(volume, host, age): (&str, &str, u8)| {
+        let text = format!(
+            "the standby of {volume} on {host} is unreachable, and its copy is {age} s old"
+        );
+        Problem {
+            volume: volume.into(),
+            ..Kind::StandbyFailing.warning(volume, text, "bring it back")
+        }
+    };
+    let all = [
+        ("v1", "m1", 9),
+        ("v2", "m2", 9),
+        ("v3", "m1", 8),
+        ("v4", "m1", 7),
+    ];
+    let left = by_cause(all.map(of).into());
+    assert_eq!(
+        Vec::from_iter(left.iter().map(|it| &*it.volume)),
+        ["v1", "v2"]
+    );
+}
