@@ -24,8 +24,8 @@ use sites::{MEMORY, Sites};
 const LIMIT: Duration = Duration::from_secs(900);
 /// The pause before each look, which takes CPU time.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// The warnings that only tell of a recent step.
-const RECENT: [&str; 1] = ["host-failed-over"];
+/// The first warning only tells of a recent step. The second is true of the directory that stands in for a share.
+const EXPECTED: [&str; 2] = ["host-failed-over", "backup target"];
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -167,14 +167,7 @@ impl Year<'_> {
             Step::DeadDaemon => host.kill_daemon().and_then(|()| serves_without_it())?,
             Step::Shutdown => host.shut_down().and_then(|()| serves_without_it())?,
             Step::PowerCutOfAll => cluster.crash_all()?,
-            Step::FullDisk => {
-                let filler = self.swarm.fill(host)?;
-                self.soon("no primary is on the full disk", || {
-                    ensure!(self.primaries()?.iter().all(|it| it.1 != host.name()));
-                    self.sites.all_take_rows()
-                })?;
-                std::fs::remove_file(filler)?;
-            }
+            Step::FullDisk => self.keep_full(host)?,
             Step::Reboot => {
                 let other = cluster
                     .hosts()
@@ -187,6 +180,22 @@ impl Year<'_> {
             Step::Rebalance => drop(sh(host, "starling service rebalance --move-volumes")?),
         }
         cluster.start_all()
+    }
+
+    /// Takes all the room that the host frees, until its volumes have left. Each does that at most once an hour.
+    fn keep_full(&self, host: &Host) -> Result<()> {
+        let history = self.get("/swarm/relocations")?;
+        let earlier = history.as_array().context("no history")?.iter();
+        let earlier = earlier.filter(|it| it["Cause"] == "full-disk");
+        let may_stay = BTreeSet::from_iter(earlier.map(|it| text(&it["Volume"])));
+        let filler = self.soon("the primaries have left the full disk", || {
+            let filler = self.swarm.fill(host)?;
+            let mut left = self.primaries()?;
+            left.retain(|(volume, at)| at == host.name() && !may_stay.contains(volume));
+            ensure!(left.is_empty(), "{left:?}");
+            Ok(filler)
+        })?;
+        Ok(std::fs::remove_file(filler)?)
     }
 
     /// Waits until any host may fail again, and checks the rows.
@@ -205,6 +214,8 @@ impl Year<'_> {
         })
         .and_then(|lost| {
             ensure!(lost.is_empty(), "acknowledged rows are lost: {lost:?}");
+            let problems = self.get("/swarm/problems")?.to_string();
+            ensure!(!problems.contains("memory-kill"), "{problems}");
             Ok(())
         })
     }
@@ -223,17 +234,12 @@ impl Year<'_> {
                     claim["Volume"]
                 );
             }
-            let findings = self.get("/swarm/doctor")?["Findings"].take();
-            let is_recent =
-                |it: &Value| RECENT.iter().any(|kind| text(&it["ID"]).starts_with(kind));
-            ensure!(
-                findings
-                    .as_array()
-                    .context("no findings")?
-                    .iter()
-                    .all(is_recent),
-                "{findings}"
-            );
+            let doctor = self.get("/swarm/doctor")?;
+            let listed = ["Findings", "OtherProblems"].map(|key| doctor[key].as_array());
+            for problem in listed.into_iter().flatten().flatten() {
+                let is_expected = EXPECTED.iter().any(|it| text(&problem["ID"]).contains(it));
+                ensure!(is_expected, "{problem}");
+            }
             Ok(())
         })?;
         let history = self.get("/swarm/relocations")?;
