@@ -47,8 +47,8 @@ pub(super) fn expiry(mode: Mode, way: Way) -> Result<()> {
     let holder = if way.goes_back(mode) { other } else { primary };
     let is_spare = match way {
         Way::Move | Way::Reboot => true,
-        Way::Failover => mode == Mode::SyncWrite,
-        Way::Use | Way::Restore => false,
+        Way::Failover | Way::Use => mode == Mode::SyncWrite,
+        Way::Restore => false,
     };
     make_due(&site, holder)?;
     match is_spare {
@@ -56,7 +56,7 @@ pub(super) fn expiry(mode: Mode, way: Way) -> Result<()> {
             sh(holder, "! ls data/volumes | grep .")
         })
         .map(drop)?,
-        false => keeps_retired(holder, "data", "files/note", b"small\n")?,
+        false => drop(sh(holder, "grep small data/volumes/*/_data/files/note")?),
     }
     site.swarm.take_down()
 }
@@ -227,9 +227,11 @@ fn old_copy(site: &Site) -> Result<()> {
         }
     }
     site.recovers()?;
-    match site.swarm.check_disks() {
-        Ok(()) => make_due(site, primary)?,
-        Err(_) => sleep(THREE_REPORTS),
+    // With `sync=write`, what a lost primary has of its own was never acknowledged, and may expire.
+    let may_expire = site.mode == Mode::SyncWrite && site.way.loses_primary(site.mode);
+    match site.swarm.check_disks().is_ok() && !may_expire {
+        true => make_due(site, primary)?,
+        false => sleep(THREE_REPORTS),
     }
     keeps_retired(primary, "data", "own", b"only here")
 }
