@@ -170,27 +170,27 @@ fn a_volume_leaves_a_disk_that_stays_full_once_an_hour_and_only_with_automatic_f
 #[test]
 fn only_a_protected_volume_leaves_a_drained_node_and_a_failed_move_waits_for_the_next_drain() {
     let mut s = Swarm::newest(WRITE);
-    let drain_anew = |s: &mut Swarm| {
+    let drain_again = |s: &mut Swarm| {
         for availability in [Availability::Active, Availability::Drain] {
             s.h.set_availability("a", availability);
             s.pass(10);
         }
     };
-    drain_anew(&mut s);
+    drain_again(&mut s);
     assert!(s.claim().moved.is_none());
     s.h.set_availability("a", Availability::Active);
     let mut spec = ServiceSpec::clone(&s.h.store.service(&s.db).unwrap().spec);
     let label = notation::mounts::PROTECTED_LABEL;
     spec.labels.insert(label.into(), "sync".into());
     s.h.update(&s.db, spec).unwrap();
-    drain_anew(&mut s);
+    drain_again(&mut s);
     let id = s.claim().moving().unwrap().id.clone();
     let (phase, error) = (model::volume::moves::Phase::Failed, "no luck".into());
     let change = model::volume::moves::MoveChange::Enter { id, phase, error };
     s.h.write(vec![Change::Move(change)]);
     s.pass(30);
     assert!(s.claim().moving().is_none());
-    drain_anew(&mut s);
+    drain_again(&mut s);
     for pass in [Pass::First, Pass::Last] {
         s.h.tell("c", "data", copied(pass));
     }
