@@ -13,7 +13,7 @@ use cluster_tests::hosts::{Cluster, IMAGE};
 
 const SITES: u16 = 12;
 /// The MiB of each host. The stacks and the daemons take 55 % of that.
-pub(super) const MEMORY: u64 = 1_400;
+pub(super) const MEMORY: u64 = 1_240;
 const FIRST_PORT: u16 = 8_000;
 /// The pause of each site's client between two rows.
 const ROW_EVERY: Duration = Duration::from_secs(1);
