@@ -27,7 +27,8 @@ const CALM: Duration = Duration::from_secs(300);
 /// What a new leader logs.
 const ELECTED: &str = "this manager leads the cluster";
 /// What a failover may cause besides the problems of a cell, while the lost host is away.
-const ALSO_TRUE: [&str; 5] = [
+const ALSO_TRUE: [&str; 6] = [
+    "host-failed-over",
     "standby-not-in-step",
     "quorum-at-risk",
     "manager-unreachable",
@@ -281,8 +282,9 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
             .problems
             .iter()
             .filter(|it| *it == "volume-failed-over");
-        // The replacement of a router is listed for a minute.
-        let passing = Vec::from_iter((fault == Fault::HungRouter).then_some("router-failing"));
+        // A host's failovers are listed for 15 minutes, and the replacement of a router for one.
+        let mut passing = vec!["host-failed-over"];
+        passing.extend((fault == Fault::HungRouter).then_some("router-failing"));
         lists(&swarm, victim, &lasting.cloned().collect(), &passing)
     })?;
     story.end("served");
