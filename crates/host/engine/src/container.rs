@@ -8,7 +8,7 @@ use crate::volumes;
 use images::LayerHold;
 pub(crate) use isolation::run_to_completion;
 use std::io;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -38,6 +38,8 @@ pub(crate) struct Container {
     pub(crate) hidden: std::sync::OnceLock<Vec<String>>,
     /// The last run that has a health monitor.
     pub(crate) monitored: AtomicU64,
+    /// See [`Engine::probe_early`](crate::Engine::probe_early).
+    pub(crate) probes_early: AtomicBool,
     /// The last run whose OOM kills are watched.
     pub(crate) oom_watched: AtomicU64,
     /// The state at the last exit. A slow watcher of `state` may miss it because of the next run.
@@ -95,6 +97,7 @@ impl Container {
             injected: Mutex::new(None),
             hidden: std::sync::OnceLock::new(),
             monitored: AtomicU64::new(0),
+            probes_early: AtomicBool::new(false),
             oom_watched: AtomicU64::new(0),
             ends: watch::Sender::default(),
             holds: watch::Sender::default(),

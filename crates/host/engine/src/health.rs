@@ -1,6 +1,6 @@
 //! Health checks: what is checked and when, and what the results mean. The monitor that runs them is in [`monitor`].
 //!
-//! Names, defaults and rules are Docker's (`moby/daemon/health.go`).
+//! Names, defaults and rules are Docker's (`moby/daemon/health.go`). Only the early probes of starting tasks are ours.
 
 mod monitor;
 
@@ -19,6 +19,8 @@ const KEPT_RESULTS: usize = 5;
 pub(crate) const MAX_OUTPUT: usize = 4096;
 /// The shell of `CMD-SHELL` when the image names none.
 const DEFAULT_SHELL: [&str; 2] = ["/bin/sh", "-c"];
+/// The pause before an early probe. On average, half of it adds to an outage.
+const EARLY_PAUSE: Duration = Duration::from_secs(1);
 /// Docker's exit code for a probe that could not be run or timed out.
 pub const PROBE_FAILED: i32 = -1;
 
@@ -55,6 +57,14 @@ impl Probe {
         } else {
             or(self.config.interval, Healthcheck::DEFAULT_INTERVAL)
         }
+    }
+
+    /// The delay before an early probe, if one comes before the regular probe that is due in `left`.
+    fn early_pause(&self, health: &Health, left: Duration) -> Option<Duration> {
+        let is_due = health.status == HealthStatus::Starting
+            && self.config.start_interval.is_zero()
+            && left > EARLY_PAUSE;
+        is_due.then_some(EARLY_PAUSE)
     }
 }
 
@@ -294,6 +304,28 @@ mod tests {
         assert_eq!(takes(1, 15), (Healthy, 2, 5));
         assert_eq!(takes(1, 16), (Unhealthy, 3, 5));
         assert_eq!(takes(0, 17), (Healthy, 0, 5));
+    }
+
+    #[test]
+    fn early_probes_end_with_the_first_verdict_and_yield_to_the_spec() {
+        let mut probe = Probe {
+            args: vec![],
+            config: HealthConfig::default(),
+        };
+        let early = |probe: &Probe, status, left| {
+            let health = Health {
+                status,
+                ..Health::default()
+            };
+            probe.early_pause(&health, Duration::from_millis(left))
+        };
+        use HealthStatus::{Healthy, Starting, Unhealthy};
+        assert_eq!(early(&probe, Starting, 30_000), Some(EARLY_PAUSE));
+        assert_eq!(early(&probe, Starting, 900), None);
+        assert_eq!(early(&probe, Healthy, 30_000), None);
+        assert_eq!(early(&probe, Unhealthy, 30_000), None);
+        probe.config.start_interval = Duration::from_secs(9);
+        assert_eq!(early(&probe, Starting, 30_000), None);
     }
 
     #[test]

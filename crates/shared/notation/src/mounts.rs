@@ -13,6 +13,8 @@ pub const SHARED_HOST: &str = "shared";
 /// The label of a volume mount that replaces a directory of a project. As for a bind, a missing subpath is created. If
 /// the volume was created with the label, and not imported, a directory that is root's goes to the container's user.
 pub const DIRECTORY_LABEL: &str = "starling.stack.directory";
+/// The label of a volume that `migrate` has filled. Its data is not new, although no task has used it yet.
+pub const MIGRATED_LABEL: &str = "starling.volume.migrated";
 /// The label with the host name of a protected service's only replica. A task has it only if it gets that name.
 pub const HOST_NAME_LABEL: &str = "starling.stack.hostname";
 /// How the labels of the config of [`migration_record`] begin that have a host name. The service's name in the swarm follows.

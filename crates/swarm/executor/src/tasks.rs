@@ -16,9 +16,11 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use model::TaskId;
 use model::assignment::AssignedTask;
+use model::container::Mount;
 use model::logs::{KeptLog, LogOptions};
 use model::service::RegistryAuth;
 use model::task::{ContainerStatus, TaskStatus};
+use notation::mounts::MIGRATED_LABEL;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::sync::{OwnedMutexGuard, watch};
@@ -150,6 +152,7 @@ impl Tasks {
             crate::protected::adapt(&self.engine, task, &mut config, &mut injected);
             if let Some(view) = self.find(&task.id) {
                 self.engine.inject(&view.record.id, injected);
+                self.choose_probes(task);
                 stamps.apply(&self.engine).await?;
                 return check_volumes();
             }
@@ -181,9 +184,24 @@ impl Tasks {
                 Err(CreateError::NameInUse { .. }) if self.find(&task.id).is_some() => {}
                 Err(error) => return Err(not_created(error)),
             }
+            self.choose_probes(task);
             stamps.apply(&self.engine).await?;
             check_volumes()
         })
+    }
+
+    /// Turns on early probes, except for new data: a probe could meet the temporary server that initializes a database.
+    fn choose_probes(&self, task: &AssignedTask) {
+        let is_migrated = |mount: &Mount| {
+            let found = self.engine.volume(&mount.source);
+            found.is_ok_and(|it| it.volume.labels.contains_key(MIGRATED_LABEL))
+        };
+        let mut written = task.spec.written_data();
+        if (!task.initializes || written.all(is_migrated))
+            && let Some(id) = self.index.borrow().get(&task.id)
+        {
+            self.engine.probe_early(id);
+        }
     }
 
     /// Starts a task's container.

@@ -9,9 +9,20 @@ use sandbox::{ClientError, ExecError, ExecHandle, ExecSpec};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How long to wait for a killed probe. It exits in milliseconds unless it is stuck in the kernel.
 const KILL_PATIENCE: Duration = Duration::from_secs(1);
+
+impl Engine {
+    /// Has a container probed each second until its first success, for as long as this daemon runs. These early probes come
+    /// between the regular ones, and their failures are not recorded.
+    pub fn probe_early(&self, id: &str) {
+        if let Some(container) = self.0.get(id) {
+            container.probes_early.store(true, Ordering::Release);
+        }
+    }
+}
 
 /// Starts monitoring a container that was just started or adopted, if it has a check. At most one monitor per run.
 pub(crate) fn watch(engine: &Engine, container: &Arc<Container>) {
@@ -42,15 +53,20 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, p
         let _ = states.wait_for(|state| !state.is_in(number)).await;
     };
     let probes = async {
+        // When the wait for the next regular probe began, and how long it is.
+        let mut regular = None;
         loop {
-            let pause = {
+            let (pause, is_early) = {
                 let state = container.state.borrow();
                 let health = state.health.clone().unwrap_or_default();
                 let without_lease = container.fencing_of(number).earlier;
-                probe.pause(
-                    &health,
-                    running_for(state.started_at).saturating_sub(without_lease),
-                )
+                let running = running_for(state.started_at).saturating_sub(without_lease);
+                let (since, pause) =
+                    regular.get_or_insert_with(|| (Instant::now(), probe.pause(&health, running)));
+                let left = pause.saturating_sub(since.elapsed());
+                let early = (probe.early_pause(&health, left))
+                    .filter(|_| container.probes_early.load(Ordering::Acquire));
+                (early.unwrap_or(left), early.is_some())
             };
             tokio::time::sleep(pause).await;
             // A paused container cannot respond, and that must not count against it.
@@ -76,6 +92,10 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, p
                     result = run(&engine, container, &probe) => break (engine, result),
                 }
             };
+            let result = result.filter(|it| !is_early || it.exit_code == 0);
+            if result.is_some() || !is_early {
+                regular = None;
+            }
             if let Some(result) = result {
                 record_result(&engine, container, number, &probe, result);
             }

@@ -2,7 +2,7 @@
 
 use crate::container::{Mount, MountKind};
 use crate::task::RestartCondition;
-use crate::{Service, ServiceSpec, SlotKey, Task, TaskState};
+use crate::{Service, ServiceSpec, SlotKey, Task, TaskSpec, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,7 @@ impl Task {
     /// Whether it writes to data with which no other task of its `slot` has been healthy. An entrypoint that is stopped
     /// while it creates a database takes the remains for a complete one.
     pub fn initializes(&self, slot: &[Arc<Task>]) -> bool {
-        let mounts = &self.spec.container.mounts;
-        let mut written = mounts.iter().filter(|it| has_data(it)).peekable();
+        let mut written = self.spec.written_data().peekable();
         if written.peek().is_none() {
             return false;
         }
@@ -42,9 +41,13 @@ impl Task {
     }
 }
 
-/// Whether the next task finds what this one writes there.
-fn has_data(mount: &Mount) -> bool {
-    !mount.read_only && !mount.source.is_empty() && !mount.source.ends_with(".sock")
+impl TaskSpec {
+    /// The mounts in which the next task finds what this one writes.
+    pub fn written_data(&self) -> impl Iterator<Item = &Mount> {
+        let has_data =
+            |it: &&Mount| !it.read_only && !it.source.is_empty() && !it.source.ends_with(".sock");
+        self.container.mounts.iter().filter(has_data)
+    }
 }
 
 impl ServiceSpec {
