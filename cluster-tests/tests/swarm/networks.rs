@@ -225,7 +225,7 @@ fn repair(host: &Host) -> Result<()> {
     published_on(host)
 }
 
-/// During a daemon restart, a connection between hosts survives, new ones work, and DNS queries wait for the daemon.
+/// During a daemon restart, a connection between hosts survives, new ones work, and no DNS query is lost.
 fn daemon_restart(cluster: &Cluster, api: &Api) -> Result<()> {
     let on = |service: Service, host: &str| {
         let networks = json!([{"Target": "shop"}]);

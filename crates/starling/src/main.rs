@@ -31,6 +31,7 @@ fn main() -> ExitCode {
     let code = match args.get(1).and_then(|arg| arg.to_str()) {
         Some("daemon") => daemon::main(&args[1..]),
         Some("supervisor") => sandbox::supervisor_main(args.into_iter().skip(2)),
+        Some(sandbox::resolver::COMMAND) => node::resolver_main(&args[2..]),
         Some("router") => router_process::main(&args[2..]),
         Some(volume_fs::COMMAND) => volume_fs::main(&args[2..]),
         Some("repository") => return repository::main(),

@@ -26,6 +26,7 @@ mod subnet;
 mod tests;
 mod traffic;
 mod view;
+mod without_daemon;
 mod work;
 
 use crate::Holder;
@@ -51,6 +52,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
+pub use without_daemon::resolve_without_daemon;
 use work::Shared;
 
 /// The data plane's settings for this host.

@@ -23,6 +23,7 @@ mod orphans;
 mod protocol;
 mod record;
 mod remap;
+pub mod resolver;
 mod seccomp;
 pub mod spec;
 pub mod state;

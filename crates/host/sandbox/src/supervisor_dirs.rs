@@ -45,11 +45,15 @@ pub(crate) fn has_records(dir: &Path) -> bool {
     entries.is_ok_and(|mut entries| entries.next().is_some())
 }
 
+/// The exec root of a supervisor's directory.
+pub(crate) fn exec_root(dir: &Path) -> &Path {
+    let others = dir.parent().filter(|others| others.ends_with(OTHERS));
+    others.and_then(Path::parent).unwrap_or(dir)
+}
+
 /// Whether this directory's exec root contains the shutdown marker.
 pub(crate) fn host_shuts_down(dir: &Path) -> bool {
-    let others = dir.parent().filter(|others| others.ends_with(OTHERS));
-    let exec_root = others.and_then(Path::parent).unwrap_or(dir);
-    exec_root.join(SHUTDOWN_MARK).exists()
+    exec_root(dir).join(SHUTDOWN_MARK).exists()
 }
 
 fn numbered(exec_root: &Path, number: u32) -> PathBuf {

@@ -286,7 +286,7 @@ pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<dyn Host>) {
     engine.images().set_pinned(Default::default());
     presence::close(engine).await;
     crate::standbys::leave(engine, &host.settings().data_root).await;
-    let dir = host.settings().exec_root.join("networks");
+    let dir = host.settings().exec_root.join(networks::DIRECTORY);
     if let Err(error) = networks::clear(&dir, host, engine).await {
         tracing::warn!(
             error = with_causes(&*error),
@@ -297,7 +297,7 @@ pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<dyn Host>) {
 
 async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running> {
     parts.standalone_containers.offer_to(&parts.engine);
-    let dir = parts.host.settings().exec_root.join("networks");
+    let dir = parts.host.settings().exec_root.join(networks::DIRECTORY);
     let networks = Networks::open(
         &dir,
         membership.node.clone(),

@@ -33,6 +33,8 @@ use tokio::sync::mpsc::{self, error::TryRecvError};
 use tokio::sync::watch;
 use tokio::time::{Instant, error::Elapsed, timeout};
 
+/// The directory in the exec root that has the facts and the tasks' namespaces.
+pub(crate) const DIRECTORY: &str = "networks";
 /// A task that has waited this long for its networks reports that. It takes milliseconds on a host that is not busy.
 const REPORT_WAIT_AFTER: Duration = Duration::from_secs(2);
 /// A task with published ports counts as running once it listens on them, or at the latest this long after its start,

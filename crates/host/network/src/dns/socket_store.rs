@@ -1,4 +1,4 @@
-//! Keeps resolver sockets open across daemon restarts, so that queries wait for the next daemon.
+//! Keeps resolver sockets open across daemon restarts, so that another process can answer on them.
 
 use super::Sockets;
 use crate::Holder;
@@ -9,7 +9,7 @@ use std::net::{TcpListener, UdpSocket};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 
-/// The prefix of the names under which the sockets are held.
+/// The prefix of the names under which the sockets are held. The supervisor knows it too.
 const NAME: &str = "resolver";
 const UDP: &str = "udp";
 const TCP: &str = "tcp";

@@ -306,7 +306,7 @@ impl Container {
     }
 
     /// The servers for names outside its networks.
-    fn upstreams(&self, host: &Upstreams) -> Upstreams {
+    pub(super) fn upstreams(&self, host: &Upstreams) -> Upstreams {
         let Joining {
             nameservers,
             outside,

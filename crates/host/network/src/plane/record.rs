@@ -41,8 +41,7 @@ pub struct HostAccess {
 impl HostAccess {
     /// Reads the record beside a task's namespace. `None` if the task is not attached.
     pub fn of(namespace: &Path) -> Option<HostAccess> {
-        let text = fs::read_to_string(namespace.with_extension(EXTENSION)).ok()?;
-        let record = Record::parse(namespace.file_name()?.to_str()?.into(), &text)?;
+        let record = Record::beside(namespace)?;
         let with_gateway = |own| (own, Outside::of(own).gateway());
         Some(HostAccess {
             address: record.outside.map(with_gateway),
@@ -52,6 +51,12 @@ impl HostAccess {
 }
 
 impl Record {
+    /// Reads the record beside a task's namespace, if it can.
+    pub(crate) fn beside(namespace: &Path) -> Option<Record> {
+        let text = fs::read_to_string(namespace.with_extension(EXTENSION)).ok()?;
+        Record::parse(namespace.file_name()?.to_str()?.into(), &text)
+    }
+
     /// Writes the record atomically.
     pub(crate) fn save(&self, dir: &Path) -> Result<(), KernelError> {
         let path = namespace_path(dir, &self.joining.task).with_extension(EXTENSION);

@@ -43,7 +43,7 @@ use tokio::sync::watch;
 const CONTAINERS_AT_ONCE: usize = 16;
 
 /// The file with the host's name servers.
-const NAMESERVERS: &str = "/etc/resolv.conf";
+pub(super) const NAMESERVERS: &str = "/etc/resolv.conf";
 
 pub(super) struct Shared {
     pub(super) settings: Settings,

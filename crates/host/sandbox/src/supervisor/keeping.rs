@@ -12,6 +12,7 @@ use rustix::process::{PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
 use super::poller::Token;
 use super::server::{Answer, Server};
 use crate::protocol::{Refusal, RefusalKind, Reply};
+use crate::{resolver, supervisor_dirs};
 
 /// The number of connections accepted per pass, so that clients cannot starve the containers.
 const CALLERS_AT_ONCE: usize = 64;
@@ -85,6 +86,20 @@ impl Server {
         let kept = self.kept.iter();
         let kept = kept.map(|(name, held)| (name.clone(), held.socket.as_raw_fd()));
         Ok(Reply::Kept(kept.collect()))
+    }
+
+    /// Starts the process that answers the tasks' DNS queries, once the last daemon has gone.
+    pub(super) fn start_resolver(&mut self) {
+        let held = self.kept.iter();
+        let held = held.filter(|(name, _)| name.starts_with(resolver::SOCKETS));
+        let sockets = Vec::from_iter(held.map(|(name, it)| (name.as_str(), it.socket.as_raw_fd())));
+        if sockets.is_empty() || !self.connections.is_empty() || self.resolver.is_some() {
+            return;
+        }
+        match resolver::Process::start(supervisor_dirs::exec_root(&self.dir), &sockets) {
+            Ok(process) => self.resolver = Some(process),
+            Err(error) => eprintln!("names are not resolved until a daemon runs: {error}"),
+        }
     }
 
     /// Closes the pending connections that a disconnected daemon did not accept, which would otherwise hang.

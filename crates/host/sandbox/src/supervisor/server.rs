@@ -76,6 +76,8 @@ pub(super) struct Server {
     pub(super) lease_timer: LeaseTimer,
     idle: Idle,
     pub(super) kept: Kept,
+    /// It runs only while no daemon is connected.
+    pub(super) resolver: Option<crate::resolver::Process>,
     /// This process's executable.
     program: Option<FileIdentity>,
     /// The counter that numbers connections and containers.
@@ -127,6 +129,7 @@ impl Server {
             holds: Vec::new(),
             idle,
             kept: Kept::new(),
+            resolver: None,
             program: FileIdentity::of(Path::new("/proc/self/exe")).ok(),
             next_number: 0,
             scratch: vec![0; SCRATCH],
@@ -226,6 +229,7 @@ impl Server {
             Ok(connection) => self.connections.insert(number, connection),
             Err(error) => return eprintln!("a client cannot be served: {error}"),
         };
+        self.resolver = None;
         self.send(
             number,
             &ServerFrame::Hello {
@@ -302,6 +306,7 @@ impl Server {
         self.leave_execs(number);
         self.leave_holds(number);
         self.answer_waiting_callers();
+        self.start_resolver();
     }
 
     pub(super) fn send(&mut self, number: u64, message: &ServerFrame) {
