@@ -164,7 +164,7 @@ fn a_deployer_runs_commands_and_forwards_ports_through_a_failover() -> Result<()
         drop(stream);
         eventually("it is stored", DEADLINE, || says(m1, "starling service exec echo cat /tmp/stored", "after its end"))?;
         let audit = m1.cli_words("audit", &[])?;
-        for words in [["ci", "service.run", "shop_web"], ["ci", "task.attach", "shop_web-run-"], ["boss", "container.forward", "echo.1."]] {
+        for words in [["ci", "service.run", "shop_web"], ["ci", "task.attach", "shop_web-run-"], ["boss", "container.forward", "echo.1."], ["container.forward", "echo.1.", ":8"]] {
             let mut lines = audit.lines();
             lines.find(|line| words.iter().all(|it| line.contains(it))).with_context(|| audit.clone())?;
         }

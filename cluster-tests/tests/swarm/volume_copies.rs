@@ -121,6 +121,16 @@ fn a_lost_host_is_replaced_as_the_manual_says_and_its_copy_is_kept() -> Result<(
             has_started(w2, 1)
         },
     )?;
+    story.step("an export has what a removed service saves last", || {
+        let create = "service create -d --name cache --mount src=cache,dst=/data busybox sh -c";
+        let saves = "trap 'sleep 2; echo saved >/data/dump; exit' TERM; : >/ready; sleep 1d & wait";
+        m1.cli_words(create, &[saves])?;
+        eventually("it runs", DEADLINE, || {
+            m1.cli_words("service exec cache cat /ready", &[])
+        })?;
+        let export = "starling service rm cache; starling volume export cache | tar -t";
+        cluster_tests::hosts::registries::says(m1, export, "dump")
+    })?;
     cluster.take_down()
 }
 

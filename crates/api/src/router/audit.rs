@@ -216,7 +216,11 @@ pub(crate) async fn forwarded(
     let task = tasks.find(|task| {
         task.id.as_str() == id || task.status.container.as_ref().is_some_and(|it| it.id == id)
     });
-    let object = task.map_or(id, |task| task.name());
+    let mut object = task.map_or(id, |task| task.name());
+    let query = crate::query::Query::parse(uri.query().unwrap_or_default());
+    if let (Ok(port), "container.forward") = (query.get("port").parse::<u16>(), route.name) {
+        object = format!("{object}:{port}");
+    }
     record_in_cluster(api, route.name, &object).await
 }
 

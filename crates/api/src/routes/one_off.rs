@@ -34,7 +34,7 @@ pub(crate) async fn create(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     let asked = OneOff {
         entrypoint: request.entrypoint,
         args: request.cmd,
-        env: request.env,
+        env: request.env.into_iter().map(as_text).collect(),
         user: request.user,
         dir: request.working_dir,
         tty: request.tty,
@@ -52,6 +52,19 @@ pub(crate) async fn create(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         StatusCode::CREATED,
         &OneOffCreated { id, left_out },
     ))
+}
+
+/// Escapes the braces of a variable that is no template of a service, so that it arrives as it does with an exec.
+fn as_text(variable: String) -> String {
+    let is_ours = |path: &String| {
+        [".Service.", ".Task.", ".Node."]
+            .iter()
+            .any(|it| path.starts_with(it))
+    };
+    match notation::template::service::fields(&variable) {
+        Ok(paths) if paths.iter().all(is_ours) => variable,
+        _ => variable.replace("{{", r#"{{"{{"}}"#),
+    }
 }
 
 /// The container of a one-off task of this node.
@@ -145,4 +158,25 @@ fn end_of(state: &State) -> OneOffEnd {
 async fn until_silent(mut from: impl AsyncRead + Unpin) {
     let mut bytes = [0; 64];
     while let Ok(Ok(1..)) = tokio::time::timeout(SILENCE_LIMIT, from.read(&mut bytes)).await {}
+}
+
+#[cfg(test)]
+mod tests {
+    use notation::template::service::expand;
+
+    #[test]
+    fn only_the_templates_of_services_are_expanded() {
+        let context = serde_json::json!({"Task": {"Slot": "1"}});
+        let arrives = |text: &str| expand(&super::as_text(text.into()), &context).unwrap();
+        for text in [
+            "T=plain",
+            "T=Hello {{name}}",
+            "T={{ .user }}",
+            "T={{{",
+            "T=}} {{",
+        ] {
+            assert_eq!(arrives(text), text);
+        }
+        assert_eq!(arrives("T={{.Task.Slot}}"), "T=1");
+    }
 }

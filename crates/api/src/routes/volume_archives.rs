@@ -10,7 +10,7 @@ use api_types::starling::VolumeImported;
 use engine::contents::VolumeImport;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
-use model::control::{Found, Query, Selector, Write};
+use model::control::{Found, Query, Selector, TaskSelector, Write};
 use model::volume::backup::MAX_PAUSE;
 use model::volume::copies::{VolumeCopy, chain, chain_after};
 use model::{Claim, Feature, Mark, Node, NodeState, volume::restore};
@@ -24,6 +24,11 @@ const MARK_HEADER: &str = "starling-claim";
 const CHAIN_HEADER: &str = "starling-chain";
 /// The header that tells a node that the volume was claimed on another node until now. Nodes up to 0.4.0 ignore it.
 const ARRIVES_HEADER: &str = "starling-claim-arrives";
+
+/// How long an export waits for writers that are stopping. It covers the grace periods that databases usually get.
+const STOP_LIMIT: Duration = Duration::from_secs(120);
+/// The time between its looks at their tasks.
+const STOP_POLL: Duration = Duration::from_millis(200);
 
 /// The node that a request is for, and the volume's claim on any node.
 struct ChosenNode {
@@ -79,6 +84,31 @@ impl ChosenNode {
         self.node.id.as_str() != api.swarm.local().node_id
     }
 
+    /// Waits while all tasks that write to the volume are stopping, as after `stack rm`. Some save their data only then.
+    async fn wait_for_last_writes(&self, api: &Api, name: &str) -> Result<(), ApiError> {
+        let deadline = tokio::time::Instant::now() + STOP_LIMIT;
+        loop {
+            let on_node = Query::Tasks(TaskSelector::Nodes(vec![self.node.id.clone()]));
+            let tasks = api.swarm.query(on_node).await?.tasks;
+            let mut writers = Vec::from_iter(tasks.iter().map(|it| &it.task));
+            writers.retain(|task| {
+                let mut volumes = task.local_volumes().into_iter();
+                task.may_run() && volumes.any(|it| it.writable && it.name == name)
+            });
+            let goes_on = writers.iter().any(|it| it.is_wanted());
+            let Some(stopping) = writers.first().filter(|_| !goes_on) else {
+                return Ok(());
+            };
+            if tokio::time::Instant::now() >= deadline {
+                return Err(conflict(format!(
+                    "task {} is still stopping, and may write to volume {name}: try again when it has ended, or pass --live",
+                    stopping.name()
+                )));
+            }
+            tokio::time::sleep(STOP_POLL).await;
+        }
+    }
+
     /// Whether an import replaces the volume's claim.
     async fn takes_over(&self, api: &Api, claim: &Claim, force: bool) -> Result<bool, ApiError> {
         let mut known = copies::all(&self.found.nodes);
@@ -129,11 +159,13 @@ pub(super) fn loss(found: &Found, claim: &Claim) -> Option<&'static str> {
 /// - Response 200 (`application/x-tar`)
 pub(crate) async fn export(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let max_pause = max_pause(call.query.get("maxPause"))?;
-    if let Some(to) = ChosenNode::of(&call, name)
-        .await?
-        .filter(|to| to.is_remote(&call.api))
-    {
-        return forward(call, &to.node).await;
+    if let Some(to) = ChosenNode::of(&call, name).await? {
+        if !call.query.flag("live") && to.node.status.state == NodeState::Ready {
+            to.wait_for_last_writes(&call.api, name).await?;
+        }
+        if to.is_remote(&call.api) {
+            return forward(call, &to.node).await;
+        }
     }
     let tar = call
         .engine()?

@@ -235,8 +235,8 @@ impl Leader {
         for change in moves.changes {
             self.propose_decision(step, vec![change]);
         }
-        for change in crate::volumes::disposable::claims_to_give_up(step.view) {
-            self.propose_decision(step, vec![change]);
+        for changes in crate::volumes::disposable::claims_to_give_up(step.view, step.now) {
+            self.propose_decision(step, changes);
         }
         let backups = &mut self.loop_state.backups;
         for changes in backups.decide(step.view, step.now, step.ids, dirty.everything) {

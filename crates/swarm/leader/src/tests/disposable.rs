@@ -268,6 +268,11 @@ fn only_the_end_of_the_stack_deletes_and_only_what_has_its_stamp() {
     remove(&mut h, "pr-1");
     assert_eq!(orders(&h), ["a deletes pr-1_data"]);
     assert!(h.store.claim("pr-1_data").is_none());
+    let last = h.store.audit_records().pop().unwrap();
+    assert_eq!(
+        [&last.action, &last.object],
+        ["volume.dispose", "pr-1_data"]
+    );
     report(&mut h, "a", &[]);
     assert_eq!(orders(&h), NONE);
     // This report was on its way.
@@ -490,7 +495,7 @@ fn a_volume_is_not_deleted_while_a_failover_needs_its_claim() {
     };
     h.write(vec![Change::Standbys(set), Change::Standbys(begin)]);
     remove(&mut h, "pr-1");
-    assert_eq!(crate::volumes::disposable::claims_to_give_up(&h.store), []);
+    assert!(crate::volumes::disposable::claims_to_give_up(&h.store, h.now).is_empty());
     assert_eq!(orders(&h), NONE);
 }
 

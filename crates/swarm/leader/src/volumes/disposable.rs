@@ -4,12 +4,16 @@
 //! simply go on. A claim is given up before its volume is deleted, so no claim ever names a missing volume. The scheduler
 //! assigns no task with such a name meanwhile (`Store::awaited_deletion`).
 
+use model::audit::{AuditRecord, object_name};
 use model::container::MountKind;
 use model::stack::{self, disposable::Disposal};
-use model::{Change, Claim, NodeId, NodeState};
+use model::{Change, Claim, NodeId, NodeState, Timestamp};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use store::{DueVolume, Store};
+
+/// The user in the audit records. No user can have this name.
+const SWARM: &str = "(swarm)";
 
 /// For each name of a volume, the stacks whose services mount it as their own. `None` stands for any other mount.
 type Users<'a> = BTreeMap<String, BTreeSet<Option<&'a str>>>;
@@ -47,16 +51,23 @@ fn is_needed(view: &Store, users: &Users<'_>, due: &DueVolume<'_>) -> bool {
     stacks.any(|it| *it != Some(due.stack)) || view.claim(due.name).is_some_and(|it| has_moved(it))
 }
 
-/// The claims to give up, each in a proposal of its own.
-pub(crate) fn claims_to_give_up(view: &Store) -> Vec<Change> {
+/// For each claim to give up, a proposal with its audit record.
+pub(crate) fn claims_to_give_up(view: &Store, now: Timestamp) -> Vec<Vec<Change>> {
     let users = LazyCell::new(|| users(view));
     let goes = |due: &DueVolume<'_>| {
         due.claim
             .is_some_and(|it| view.why_claim_must_stay(it).is_none())
             && !is_needed(view, &users, due)
     };
-    let give_up = |due: DueVolume<'_>| Change::RemoveClaim {
-        volume: due.name.into(),
+    let give_up = |due: DueVolume<'_>| {
+        let record = AuditRecord {
+            at: now,
+            user: SWARM.into(),
+            action: "volume.dispose".into(),
+            object: object_name(due.name),
+        };
+        let volume = due.name.into();
+        vec![Change::RemoveClaim { volume }, Change::Audit(record.into())]
     };
     view.due_volumes().filter(goes).map(give_up).collect()
 }
