@@ -10,6 +10,7 @@ mod command_lines;
 mod compose_habits;
 mod contexts;
 mod dashboard;
+mod dead_daemon;
 mod deployer_builds;
 mod deployers;
 mod devices;

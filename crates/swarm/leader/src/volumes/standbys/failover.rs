@@ -263,7 +263,9 @@ impl Coordinator {
                     ));
                 }
                 if !is_down(view, group.node()) {
-                    changes.extend(tasks.values().map(|it| give_up(it, wall)));
+                    let why = "a standby has taken over its volume";
+                    changes.extend(tasks.values().map(|it| give_up(it, wall, why)));
+                    self.note_moved(view, (group.node(), now), tasks.values().copied());
                 }
                 let may_lack_writes = view.has(Feature::UnsyncedWrites)
                     && !(group.state.policy.each_write
@@ -428,8 +430,7 @@ impl Coordinator {
 }
 
 /// Ends a task on which its node may never report, although it is not down. Its successor would wait for that.
-fn give_up(task: &Task, now: Timestamp) -> Change {
-    let why = "a standby has taken over its volume";
+pub(super) fn give_up(task: &Task, now: Timestamp, why: &str) -> Change {
     let status = TaskStatus {
         error: why.into(),
         container: task.status.container.clone(),

@@ -15,6 +15,7 @@ mod room;
 mod size;
 mod spread;
 mod stacks;
+mod stale;
 
 pub use in_step::empty_lists;
 pub(crate) use in_step::is_listed;
@@ -53,6 +54,8 @@ pub(crate) struct Coordinator {
     deleted: BTreeSet<StandbyId>,
     /// The lists that servers have asked for since the last decision, by volume.
     requests: BTreeMap<String, InStep>,
+    /// The old primaries that have not reported since their failovers.
+    missed: BTreeMap<NodeId, stale::Missed>,
     reception: primary::Reception,
     spreading: spread::Spreading,
 }
@@ -148,6 +151,7 @@ impl Coordinator {
             let is_waiting = group.state.needs_lease() && is_down(view, group.node());
             self.notes(group).obstacle = is_waiting.then(|| REGROUPED.into());
         }
+        (decided.proposals).extend(self.replace_stale(view, now, wall));
         let mounters = scheduler::all_mounters(view);
         let mut pass = members::Pass::new(view, &groups, now, wall, ids);
         let mut of_parts = BTreeSet::new();
@@ -196,6 +200,9 @@ impl Coordinator {
             if may_begin || group.failing_over().is_some() {
                 decided.again_in = Some(DECIDE_SOON);
             }
+        }
+        if !self.missed.is_empty() {
+            decided.again_in = Some(DECIDE_SOON);
         }
         decided.proposals.retain(|it| !it.is_empty());
         decided
@@ -255,7 +262,7 @@ impl Coordinator {
 
     fn keep_only(&mut self, groups: &[Group<'_>]) {
         let mut old = std::mem::take(self);
-        (self.reception, self.spreading) = (old.reception, old.spreading);
+        (self.reception, self.spreading, self.missed) = (old.reception, old.spreading, old.missed);
         for Group { state, .. } in groups {
             self.groups.extend(old.groups.remove_entry(&state.term));
             self.deleted.extend(

@@ -108,6 +108,7 @@ impl Coordinator {
             return None;
         }
         self.reception.note_report(now);
+        self.missed.remove(node);
         let copies = std::mem::take(&mut report.copies).into_iter();
         let mut copies = BTreeMap::from_iter(copies.map(|it| (it.id.clone(), it)));
         let (mut orders, intact) = (Orders::default(), BTreeSet::from_iter(&report.intact));
