@@ -196,6 +196,7 @@ features! {
     Weights:          "the memory that hosts and services use", V0_7, Managers;
     Relocations:      "the history of failovers and moves",   V0_7, Managers;
     SpareCopies:      "old copies that expire",               V0_7, Managers;
+    StartTimes:       "the time that a task took to start",   V0_7, Managers;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -409,6 +409,8 @@ pub struct Task {
     pub status: TaskStatus,
     /// When the store first saw it RUNNING (leader's clock). Written by the store with the status.
     pub running_at: Option<Timestamp>,
+    /// How long it took from STARTING to RUNNING, which includes its checks. Written by the store with `running_at`.
+    pub start_time: Option<Duration>,
     /// The updater has counted this task's end as a failure of the update. Written by the orchestrator.
     pub failure_counted: bool,
     /// When its service's stop delay began for it (leader's clock); cleared when the delay ends. Written by the
@@ -452,6 +454,7 @@ impl Task {
             restarts: Vec::new(),
             status,
             running_at: None,
+            start_time: None,
             failure_counted: false,
             stop_delayed_at: None,
             attachments: Vec::new(),

@@ -14,6 +14,7 @@ mod remedies;
 mod starts;
 mod sync_volumes;
 mod takeovers;
+mod visitors;
 mod what_if;
 
 use super::claims::{db, harness_with_db, mounting, on};

@@ -1,8 +1,10 @@
 //! The outages that follow from a simulated loss.
 
+use super::dependencies::Stopped;
 use super::loss::Loss;
+use super::starts::START;
+use super::ways_in::{Proxies, takes_requests};
 use crate::routing::runs_router;
-use model::container::Healthcheck;
 use model::volume::storage::{Declared, Storage};
 use model::what_if::{Effect, EffectKind};
 use model::{NodeState, Service, Task, TaskState};
@@ -11,8 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
 
-/// The allowance for starting a container whose image is on its host.
-const START: Duration = Duration::from_secs(5);
 /// How long a task that replaces a failed one must have run to count as working. A program that crashes at its start
 /// runs for a moment each time.
 const STEADY: Duration = Duration::from_secs(5);
@@ -29,32 +29,13 @@ pub(super) fn of_service(service: &Service, effect: Effect) -> Effect {
     }
 }
 
-fn serving<'a>(view: &'a Store, service: &'a Service) -> impl Iterator<Item = &'a Task> {
+pub(super) fn serving<'a>(view: &'a Store, service: &'a Service) -> impl Iterator<Item = &'a Task> {
     let tasks = view.tasks_of_service(&service.id).map(AsRef::as_ref);
     tasks.filter(|task: &&Task| {
         task.placed_on()
             .and_then(|id| view.node(id))
             .is_some_and(|node| crate::facts::serves(task, node))
     })
-}
-
-/// The time until a new task serves, if its health check passes by the first probe after the start period.
-fn start_time(task: &Task) -> Duration {
-    let check = task
-        .spec
-        .container
-        .healthcheck
-        .as_ref()
-        .filter(|check| check.test != ["NONE"]);
-    START
-        + check.map_or(Duration::ZERO, |check| {
-            check.start_period
-                + if check.interval.is_zero() {
-                    Healthcheck::DEFAULT_INTERVAL
-                } else {
-                    check.interval
-                }
-        })
 }
 
 fn has_anonymous_volume(service: &Service) -> bool {
@@ -70,11 +51,11 @@ fn is_out(view: &Store, service: &Service) -> bool {
     !service.spec.mode.is_job() && serving(view, service).next().is_none() && !has_finished()
 }
 
-fn is_protected(service: &Service) -> bool {
+pub(super) fn is_protected(service: &Service) -> bool {
     service.spec.labels.contains_key(PROTECTED_LABEL)
 }
 
-fn length(effect: &Effect) -> Duration {
+pub(super) fn length(effect: &Effect) -> Duration {
     effect.bound.unwrap_or(Duration::MAX)
 }
 
@@ -82,23 +63,29 @@ impl Loss<'_> {
     pub(super) fn effects(&self) -> Vec<Effect> {
         let mut all = self.of_volumes();
         all.extend((!self.has_quorum).then(|| self.of_quorum()));
+        let proxies = Proxies::of(self.before.view);
         for service in self
             .before
             .view
             .services()
             .filter(|service| !service.spec.mode.is_job())
         {
-            all.extend(
-                self.of_tasks(service)
-                    .into_iter()
-                    .map(|effect| of_service(service, effect)),
-            );
+            let mut effects = self.of_tasks(service);
+            let is_stop = |it: &Effect| it.kind == EffectKind::Service;
+            if !effects.iter().any(|it| is_stop(it) && it.needs_person)
+                && let Some(unreachable) = self.of_way_in(service, &proxies)
+            {
+                effects.retain(|it| !is_stop(it));
+                effects.push(unreachable);
+            }
+            all.extend(effects.into_iter().map(|it| of_service(service, it)));
         }
         for effect in self.of_memory() {
             let is_same = |it: &Effect| (it.kind, &it.name) == (effect.kind, &effect.name);
             all.retain(|it| !is_same(it) || it.needs_person);
             all.extend((!all.iter().any(is_same)).then_some(effect.clone()));
         }
+        self.add_dependencies(&mut all);
         all.extend(self.of_addresses());
         all.extend(self.of_routes(&all));
         all.retain(|effect| !self.before.view.is_disposable_stack(&effect.stack));
@@ -182,10 +169,9 @@ impl Loss<'_> {
         let filled = BTreeSet::from_iter(then.iter().map(|task| task.slot_key()));
         let missing = lost.iter().find(|task| !filled.contains(&task.slot_key()));
         if left.is_empty() {
-            let outage = then
-                .iter()
-                .map(|task| task.status.timestamp.since(self.before.facts.now) + start_time(task))
-                .min();
+            let begins = |task: &Task| task.status.timestamp.since(self.before.facts.now);
+            let earliest = then.iter().min_by_key(|task| begins(task));
+            let outage = earliest.map(|task| begins(task) + self.start_time(service, task));
             let (reason, remedy) = match outage {
                 Some(_) => self.why_interrupted(service, first),
                 None => self.why_not_replaced(service, first),
@@ -264,7 +250,11 @@ impl Loss<'_> {
             ),
             None => (
                 "its only task starts again elsewhere".into(),
-                format!("give service {name} a second replica"),
+                // A second worker or scheduler may do everything twice.
+                match takes_requests(service) {
+                    true => format!("give service {name} a second replica"),
+                    false => String::new(),
+                },
             ),
         }
     }
@@ -396,8 +386,7 @@ impl Loss<'_> {
     fn of_routes(&self, causes: &[Effect]) -> Vec<Effect> {
         let (view, mut all) = (self.before.view, Vec::new());
         let of_kind = |kind| causes.iter().filter(move |cause| cause.kind == kind);
-        let stopped =
-            BTreeMap::from_iter(of_kind(EffectKind::Service).map(|cause| (&cause.name, cause)));
+        let stopped = Stopped::of(view, causes);
         let address = of_kind(EffectKind::Address).max_by_key(|cause| length(cause));
         let is_last_router = runs_router(view, self.node)
             && !self
@@ -405,12 +394,7 @@ impl Loss<'_> {
                 .nodes()
                 .any(|node| node.status.state == NodeState::Ready && runs_router(view, node));
         for service in view.routed_services() {
-            let behind = |service: &Service| {
-                let needed = with_dependencies(view, service).into_iter();
-                needed
-                    .filter_map(|name| stopped.get(name).copied())
-                    .max_by_key(|cause| length(cause))
-            };
+            let behind = |service: &Service| stopped.longest_behind(service);
             let (own, stack) = (behind(service), model::stack::of(&service.spec.labels));
             for route in service.routes_in_force().iter() {
                 let login = route
@@ -444,22 +428,6 @@ impl Loss<'_> {
         }
         all
     }
-}
-
-/// The names of the service and of all that it depends on, also through others.
-fn with_dependencies<'a>(view: &'a Store, service: &'a Service) -> BTreeSet<&'a String> {
-    let (mut all, mut open) = (BTreeSet::new(), vec![service]);
-    while let Some(next) = open.pop() {
-        if all.insert(&next.spec.name) {
-            open.extend(
-                next.spec
-                    .depends_on
-                    .iter()
-                    .filter_map(|on| view.service_by_name(&on.service).map(AsRef::as_ref)),
-            );
-        }
-    }
-    all
 }
 
 /// What no answer covers.

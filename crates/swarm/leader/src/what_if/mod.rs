@@ -4,12 +4,14 @@
 //! simulated hosts. [`effects`] compares the states before and after. Only the delays of hosts are estimates.
 //! [`starts`] leaves out the simulated tasks that real hosts would not start.
 
+mod dependencies;
 mod effects;
 mod loss;
 mod memory;
 mod standbys;
 mod starts;
 mod volumes;
+mod ways_in;
 
 use crate::Limits;
 use crate::plan::{SequentialIds, Simulation};

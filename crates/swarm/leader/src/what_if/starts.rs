@@ -1,11 +1,41 @@
-//! The new tasks of a simulation that may not run in reality.
+//! The new tasks of a simulation: how long they take to start, and which may not run in reality.
 
 use super::loss::Loss;
+use model::container::Healthcheck;
+use model::feature::Release;
 use model::service::UpdateState;
 use model::start::Verdict;
 use model::{Service, Task};
+use std::time::Duration;
+
+/// The allowance for starting a container whose image is on its host, and for its first early probe.
+pub(super) const START: Duration = Duration::from_secs(5);
 
 impl Loss<'_> {
+    /// The time until a new task serves. That is the longest start that the service's tasks have shown with data that was
+    /// not new. Without one, the health check is taken to pass after its start period.
+    pub(super) fn start_time(&self, service: &Service, task: &Task) -> Duration {
+        let view = self.before.view;
+        let earlier = view.tasks_of_service(&service.id);
+        let earlier = earlier.filter(|it| !self.before.is_ideal && it.start_time.is_some());
+        let earlier = earlier.filter(|it| !orchestrator::initializes(view, it));
+        if let Some(observed) = earlier.filter_map(|it| it.start_time).max() {
+            return START + observed;
+        }
+        let node = task.placed_on().and_then(|id| view.node(id));
+        let probes_early = node.is_some_and(|it| it.features().has_all(Release::V0_7.features()));
+        let check = task.spec.container.healthcheck.iter();
+        let waits = check.filter(|it| it.test != ["NONE"]).map(|check| {
+            let interval = match check.interval {
+                _ if probes_early && check.start_interval.is_zero() => Duration::ZERO,
+                Duration::ZERO => Healthcheck::DEFAULT_INTERVAL,
+                interval => interval,
+            };
+            check.start_period + interval
+        });
+        START + waits.sum()
+    }
+
     /// Why a task that serves after the simulated loss cannot be counted on, and the remedy.
     pub(super) fn doubt_about(&self, service: &Service, task: &Task) -> Option<(String, String)> {
         let (view, name) = (self.before.view, &service.spec.name);

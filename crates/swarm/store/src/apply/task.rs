@@ -115,6 +115,7 @@ impl Run<'_> {
             restarts: new.restarts.clone(),
             status: TaskStatus::new(TaskState::New, self.at, "created"),
             running_at: None,
+            start_time: None,
             failure_counted: false,
             stop_delayed_at: None,
             attachments: Vec::new(),
@@ -223,6 +224,11 @@ impl Run<'_> {
         };
         if status.state == TaskState::Running && task.running_at.is_none() {
             task.running_at = Some(self.at);
+            // The node may have merged the reports of a quick start.
+            let starting = (task.status.state == TaskState::Starting).then_some(&task.status);
+            let time = starting.map(|it| self.at.since(it.applied_at));
+            let is_stored = model::Feature::StartTimes.is_in(self.format);
+            task.start_time = is_stored.then(|| time.unwrap_or_default());
         }
         task.status = TaskStatus {
             applied_at,

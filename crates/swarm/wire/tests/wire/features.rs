@@ -85,6 +85,7 @@ fn evidence(feature: Feature) -> &'static str {
         Weights => "Change.set_weights ",
         Relocations => "Change.explain_failover ",
         SpareCopies => "MoveLeftover.spare ",
+        StartTimes => "Task.start_time ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
 }

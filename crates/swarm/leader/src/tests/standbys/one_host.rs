@@ -13,7 +13,7 @@ use notation::mounts::{HOST_LABEL, PROTECTED_LABEL, SHARED_HOST};
 const SYNC: &str = "sync=write,failover=auto";
 
 /// A service of the stack `shop`, as a deploy labels it.
-fn member(name: &str, volumes: &str) -> ServiceSpec {
+pub(super) fn member(name: &str, volumes: &str) -> ServiceSpec {
     let mut spec = replicated(name, 1);
     for volume in volumes.split_whitespace() {
         spec = labelled(mounting(&spec, volume, false), AUTO);
@@ -37,7 +37,7 @@ fn shop() -> Vec<ServiceSpec> {
     all.map(|(name, volumes)| member(name, volumes)).into()
 }
 
-fn spread(mut spec: ServiceSpec) -> ServiceSpec {
+pub(super) fn spread(mut spec: ServiceSpec) -> ServiceSpec {
     spec.labels.remove(HOST_LABEL);
     spec
 }
@@ -71,7 +71,7 @@ fn large(_: &str, orders: &Orders, report: &mut Report) -> bool {
 
 impl Swarm {
     /// Its managers have the feature, and `data` has no claim yet.
-    fn for_stacks() -> Swarm {
+    pub(super) fn for_stacks() -> Swarm {
         Swarm::of_format(Feature::OneHost.format())
     }
 
@@ -102,7 +102,7 @@ impl Swarm {
         Ok(())
     }
 
-    fn stack(&mut self, specs: &[ServiceSpec]) {
+    pub(super) fn stack(&mut self, specs: &[ServiceSpec]) {
         self.try_stack(specs).unwrap();
         self.pass(15);
     }
@@ -112,7 +112,7 @@ impl Swarm {
     }
 
     /// The nodes of the running tasks of these services, such as `a a bc`.
-    fn hosts(&self, services: &str) -> String {
+    pub(super) fn hosts(&self, services: &str) -> String {
         let of = |name| String::from_iter(self.h.spread(&self.id(name)).into_keys());
         Vec::from_iter(services.split_whitespace().map(of)).join(" ")
     }

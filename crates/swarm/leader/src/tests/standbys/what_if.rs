@@ -12,7 +12,7 @@ use model::volume::backup::{BACKUP_LABEL, Saved, VolumeBackupChange};
 use model::what_if::{Effect, WhatIf};
 
 /// Each effect as `HOST KIND NAME SECONDS`, with a `!` if it needs a person.
-fn brief(answer: &WhatIf) -> String {
+pub(super) fn brief(answer: &WhatIf) -> String {
     let effects = answer
         .hosts
         .iter()
@@ -54,7 +54,7 @@ impl Swarm {
         answer(&self.h.answered(), &self.facts(), None).unwrap()
     }
 
-    fn first_effect(&self, name: &str) -> Effect {
+    pub(super) fn first_effect(&self, name: &str) -> Effect {
         self.what_if()
             .hosts
             .into_iter()
@@ -204,7 +204,7 @@ fn tasks_are_replaced_as_their_specs_say() {
         (one.clone(), Some(8), false, "starts again elsewhere"),
         (
             changed(&one, |task| task.container.healthcheck = Some(check)),
-            Some(20),
+            Some(18),
             false,
             "starts again",
         ),

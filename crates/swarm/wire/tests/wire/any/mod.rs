@@ -492,6 +492,7 @@ pub fn task() -> BoxedStrategy<Task> {
         attachments(),
         of(id()),
         of(time()),
+        of(duration()),
     );
     (first, second, third)
         .prop_map(|(a, b, c)| Task {
@@ -512,6 +513,7 @@ pub fn task() -> BoxedStrategy<Task> {
             running_at: b.6,
             failure_counted: b.7,
             stop_delayed_at: c.5,
+            start_time: c.6,
             generic: c.0,
             job_iteration: c.1,
             replace: c.2,
