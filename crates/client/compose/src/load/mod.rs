@@ -109,7 +109,8 @@ impl<'a> Loader<'a> {
         }
         if self.options.is_stack {
             stack::break_cycles(&mut self.project, &mut self.warnings);
-            return check::check(&stack::for_checks(&self.project), &root);
+            check::check(&stack::for_checks(&self.project), &root)?;
+            return stack::make_jobs(&mut self.project);
         }
         check::check(&self.project, &root)
     }

@@ -33,6 +33,8 @@ pub const NAMESPACE: &str = "com.docker.stack.namespace";
 pub const IMAGE: &str = "com.docker.stack.image";
 /// The label of a service whose platform comes from the file rather than the image.
 const PLATFORM: &str = "starling.stack.platform";
+/// The label of a job that runs a step of `pre_start`, with the key of its service.
+pub(crate) const PRE_START_OF: &str = "starling.stack.pre-start";
 
 /// The desired state of a project in a cluster.
 #[derive(Clone)]

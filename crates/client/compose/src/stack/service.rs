@@ -42,7 +42,7 @@ pub(super) fn convert(
         annotations, attach, blkio_config, build, cgroup, cgroup_parent, cpu_count, cpu_percent,
         cpu_rt_period, cpu_rt_runtime, cpu_shares, cpuset, credential_spec, develop, device_cgroup_rules, domainname,
         external_links, ipc, mac_address, mem_swappiness, memswap_limit, models, oom_kill_disable, pid, post_start,
-        pre_start, pre_stop, provider, pull_policy, pull_refresh_after, runtime, storage_opt, use_api_socket, userns_mode,
+        pre_stop, provider, pull_policy, pull_refresh_after, runtime, storage_opt, use_api_socket, userns_mode,
         uts, volumes_from,
         // In `deploy`.
         cpu_period: _, cpu_quota: _, cpus: _, depends_on: _, deploy: _, mem_limit: _, mem_reservation: _, pids_limit: _,
@@ -50,7 +50,7 @@ pub(super) fn convert(
         // In `mounts`, `networks` and `names`.
         shm_size: _, tmpfs: _, volumes: _, container_name: _, links: _, network_mode: _, networks: _,
         // Handled by the project.
-        image: _, profiles: _,
+        image: _, pre_start: _, profiles: _,
         // All ports are open within a network.
         expose: _,
     } = service.clone();
@@ -62,7 +62,6 @@ pub(super) fn convert(
         ($why:literal: $($key:ident)*) => { $(remarks.refuse(stringify!($key), &$key, $why)?;)* };
     }
     refuse!("tasks may run on different nodes: mount a named volume in both services": volumes_from);
-    refuse!("make it a service, and depend on it with service_completed_successfully": pre_start);
     refuse!("a stack does not support it": models provider use_api_socket);
     ignore!("the services of a swarm have no such setting":
         annotations blkio_config cgroup cgroup_parent cpu_rt_period cpu_rt_runtime cpu_shares cpuset device_cgroup_rules

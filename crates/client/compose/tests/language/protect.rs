@@ -6,6 +6,7 @@ mod keys;
 mod later_data;
 mod later_settings;
 mod later_variables;
+mod pre_start;
 mod swarm;
 
 use compose::stack::protect::{anonymous_volume, directory_volume};

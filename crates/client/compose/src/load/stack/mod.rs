@@ -5,10 +5,12 @@
 
 mod document;
 mod merge;
+mod pre_start;
 mod project;
 
 pub(super) use document::accept_document;
 pub(super) use merge::reconcile;
+pub(super) use pre_start::make_jobs;
 pub(super) use project::{accept_tree, break_cycles, for_checks};
 
 use crate::Warning;

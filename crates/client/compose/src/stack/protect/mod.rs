@@ -145,6 +145,7 @@ pub fn apply(
     keys::adapt(&mut work, stack);
     binds::convert(&mut work, stack, checkout);
     volumes::name_anonymous(&mut work, stack);
+    volumes::share_with_steps(&mut work, stack);
     hosts::place(&mut work, stack);
     keys::label(&work, stack);
     standbys::label(&mut work, stack);

@@ -62,8 +62,8 @@ pub(super) fn texts(spec: &ServiceSpec) -> Texts {
 /// The keys of a service from which a text of [`texts`] comes.
 fn keys_of(field: &str) -> &'static [&'static str] {
     match field.split_once('.').unwrap_or((field, "")) {
-        ("Env", _) => &["environment"],
-        ("Command" | "Args", _) => &["command", "entrypoint"],
+        ("Env", _) => &["environment", "pre_start"],
+        ("Command" | "Args", _) => &["command", "entrypoint", "pre_start"],
         ("Test", _) => &["healthcheck"],
         ("Labels", IMAGE) => &["image"],
         ("Labels", _) => &["deploy"],

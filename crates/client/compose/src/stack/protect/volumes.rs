@@ -11,7 +11,7 @@ use super::{
     Decision, PROTECTED, Work, container, invalid, is_job, is_listed, key_of, mounts, names,
 };
 use crate::paths::join;
-use crate::stack::{Stack, labelled};
+use crate::stack::{IMAGE, PRE_START_OF, Stack, full_name, labelled};
 use crate::{Error, Texts};
 
 /// How to fill a volume before the first deploy.
@@ -115,6 +115,28 @@ pub(super) fn name_anonymous(work: &mut Work<'_>, stack: &mut Stack) {
                 work.warn(spec, "volumes", why);
             }
             container(spec).mounts.extend(is_written.then_some(mount));
+        }
+    }
+}
+
+/// Gives the steps of `pre_start` the volumes of their service that have just got names.
+pub(super) fn share_with_steps(work: &mut Work<'_>, stack: &mut Stack) {
+    let services = stack.services.clone();
+    for job in &mut stack.services {
+        let Some(key) = job.labels.get(PRE_START_OF).cloned() else {
+            continue;
+        };
+        let name = full_name(work.project, &key);
+        for service in services.iter().filter(|it| it.name == name) {
+            let is_named =
+                |it: &&Mount| it.source == names::anonymous_volume(&stack.name, &key, &it.target);
+            for mut mount in mounts(service).iter().filter(is_named).cloned() {
+                // Only the service's image may fill a new volume.
+                mount.volume_options.get_or_insert_default().no_copy |=
+                    job.labels.get(IMAGE) != service.labels.get(IMAGE);
+                let shown = format!("anonymous {}", mount.target);
+                add(work, job, mount, &shown);
+            }
         }
     }
 }
