@@ -49,6 +49,7 @@ mod postgres;
 mod predictions;
 mod protect;
 mod protect_keys;
+mod public_files;
 mod recovery;
 mod registry_credentials;
 mod released;

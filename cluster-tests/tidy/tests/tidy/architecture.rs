@@ -112,7 +112,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("api-types", &["notation"]),
-    ("compose", &["notation", "api-types"]),
+    ("compose", &["notation", "api-types", "traefik"]),
     (
         "backend",
         &["metrics", "api-types", "model", "images", "engine"],

@@ -22,14 +22,44 @@ pub(crate) struct Definitions<'a> {
 }
 
 /// The labels that Traefik reads.
-pub(crate) fn of<'a>(service: &Service<'a>) -> Settings<'a> {
-    let labels = Settings::from_iter(service.labels.iter().filter_map(|(key, value)| {
+pub(crate) fn of(labels: &BTreeMap<String, String>) -> Settings<'_> {
+    let labels = Settings::from_iter(labels.iter().filter_map(|(key, value)| {
         let key = key.to_ascii_lowercase();
         Some((key.strip_prefix("traefik.")?.into(), value.trim()))
     }));
     match labels.get("enable").is_none_or(|it| is_true(it)) {
         true => labels,
         false => Settings::new(),
+    }
+}
+
+/// Whether the labels define a router for HTTP.
+pub fn has_router(labels: &BTreeMap<String, String>) -> bool {
+    of(labels).keys().any(|it| it.starts_with("http.routers."))
+}
+
+/// The network on which Traefik reaches a container with these labels. It is empty if they name none, and `None` if
+/// Traefik does not read them.
+pub fn network(labels: &BTreeMap<String, String>) -> Option<&str> {
+    let settings = of(labels);
+    let named = (settings.get("docker.network")).or(settings.get("swarm.network"));
+    (!settings.is_empty()).then(|| named.copied().unwrap_or_default())
+}
+
+/// Adds what Traefik's provider for containers implies: `port` for each load balancer without one, and a load balancer
+/// with this `name` if the labels define none.
+pub fn add_port(labels: &mut BTreeMap<String, String>, name: &str, port: u16) {
+    let settings = of(labels);
+    let keys = settings.keys();
+    let names = keys.filter_map(|it| it.strip_prefix("http.services.")?.split('.').next());
+    let (mut names, name) = (Vec::from_iter(names), name.replace('.', "-"));
+    if names.is_empty() && has_router(labels) {
+        names.push(&name);
+    }
+    let keys = names.iter();
+    let keys = keys.map(|it| format!("http.services.{it}.loadbalancer.server.port"));
+    for key in Vec::from_iter(keys.filter(|it| !settings.contains_key(it))) {
+        labels.insert(format!("traefik.{key}"), port.to_string());
     }
 }
 
@@ -41,7 +71,7 @@ impl<'a> Definitions<'a> {
             ..Definitions::default()
         };
         for (owner, found) in translations.iter_mut().enumerate() {
-            for (key, value) in of(&services[owner]) {
+            for (key, value) in of(services[owner].labels) {
                 found.missing.extend(all.add(owner, &key, value).err());
             }
         }

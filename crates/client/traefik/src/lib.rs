@@ -15,6 +15,8 @@ mod rule;
 #[cfg(test)]
 mod tests;
 
+pub use labels::{add_port, has_router, network};
+
 use std::collections::{BTreeMap, BTreeSet};
 
 const ROUTE_LABEL: &str = "starling.route";
@@ -44,7 +46,7 @@ impl Service<'_> {
             .labels
             .keys()
             .filter_map(|it| it.strip_prefix(ROUTE_LABEL));
-        !rests.any(|it| it.is_empty() || it.starts_with('.')) && !labels::of(self).is_empty()
+        !rests.any(|it| it.is_empty() || it.starts_with('.')) && !labels::of(self.labels).is_empty()
     }
 
     fn stack(&self) -> Option<&String> {
@@ -59,6 +61,8 @@ pub struct Translation {
     pub routes: Vec<(String, String)>,
     /// Labels that could admit more than Traefik does.
     pub incomplete: Vec<(String, String)>,
+    /// The URLs that the labels ask for, and that get no route. Some of them lack even an incomplete one.
+    pub withheld: BTreeSet<String>,
     /// What the user has to do besides.
     pub steps: BTreeSet<String>,
     /// What has no equivalent, with the reason.
@@ -117,6 +121,9 @@ pub fn translate<'a>(services: &[Service<'a>]) -> BTreeMap<&'a str, Translation>
             1 => ROUTE_LABEL.into(),
             _ => format!("{ROUTE_LABEL}.{number}"),
         };
+        if !route.host.is_empty() && (route.is_withheld || number > MAX_ROUTES) {
+            found.withheld.insert(route.url());
+        }
         match route.text() {
             Some(_) if number > MAX_ROUTES => found
                 .missing

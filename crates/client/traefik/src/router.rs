@@ -15,8 +15,9 @@ const SECURE: [&str; 5] = ["websecure", "web-secure", "web-secured", "https", "s
 /// Returns `None` if the labels exceed the limits.
 pub(crate) fn routes(all: &Definitions) -> Option<Vec<Route>> {
     let mut routes = Vec::new();
-    let is_enabled =
-        Vec::from_iter((all.services.iter()).map(|it| labels::of(it).contains_key("enable")));
+    let is_enabled = Vec::from_iter(
+        (all.services.iter()).map(|it| labels::of(it.labels).contains_key("enable")),
+    );
     for ((name, owner), settings) in &all.routers {
         let (what, rule) = (format!("router {name}"), get(settings, "rule"));
         let priority = get(settings, "priority").parse().ok().filter(|it| *it != 0);

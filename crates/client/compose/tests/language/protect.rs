@@ -1,5 +1,6 @@
 //! `--protect` and `--https`.
 
+mod absolute;
 mod backups;
 mod hosts;
 mod keys;
@@ -7,6 +8,7 @@ mod later_data;
 mod later_settings;
 mod later_variables;
 mod pre_start;
+mod routes;
 mod swarm;
 
 use compose::stack::protect::{anonymous_volume, directory_volume};

@@ -203,6 +203,10 @@ async fn prepare(
     if !options.https.is_empty() {
         commands::route::require(session, "--https").await?;
     }
+    let translates = options.traefik_routes == Some(true);
+    if translates {
+        commands::route::require(session, "--traefik-routes").await?;
+    }
     let stack = &own;
     let mut survey = survey::survey(session, args, stack, deployed, built).await?;
     let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
@@ -246,7 +250,9 @@ async fn prepare(
             worse: whole.worse.as_ref(),
         };
         let shown = trial::show(session, args, &survey, &plan, &outcomes, found).await;
-        super::traefik_labels::show(session, stack).await;
+        if !translates {
+            super::traefik_labels::show(session, stack).await;
+        }
         return shown
             .and(trial::show_worse(session, args, whole.worse))
             .map(|()| None);

@@ -1,4 +1,4 @@
-//! `stack deploy --protect` and `--https`: gathers the facts for `compose::stack::protect`, and prints its decisions.
+//! `stack deploy --protect`, `--https` and `--traefik-routes`: gathers the facts for `compose::stack::protect`, and prints its decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,9 +39,16 @@ pub(super) struct Flags {
     /// costs too much
     #[arg(long, value_name = "INTERVAL", value_parser = protect::backup_interval)]
     backup_every: Option<String>,
-    /// Serve a service under this name with HTTPS. The stack remembers it; 'SERVICE=' removes its names
-    #[arg(long, value_name = "SERVICE=NAME[:PORT]", value_parser = Https::parse)]
+    /// Serve a service with HTTPS under this name, or one path of it, in place of its port 80 or that on 127.0.0.1. The
+    /// stack remembers it; 'SERVICE=' removes its names
+    #[arg(long, value_name = "SERVICE=NAME[:PORT][/PATH]", value_parser = Https::parse)]
     https: Vec<Https>,
+    /// Turn the labels for Traefik into routes, which need no Traefik. The stack remembers it
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub(super) traefik_routes: Option<bool>,
+    /// With --protect: give each absolute directory that a service writes to a new, empty volume. The stack remembers it
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    absolute_volumes: Option<bool>,
     /// With --protect: upload this path as read-only settings, although it is mounted writable, ignored by Git, or outside
     /// of the project. The stack remembers it
     #[arg(long, value_name = "PATH")]
@@ -79,6 +86,8 @@ impl Flags {
             spread: self.spread,
             backup_every: self.backup_every.clone(),
             https: self.https.clone(),
+            traefik_routes: self.traefik_routes,
+            absolute_volumes: self.absolute_volumes,
             upload: self.upload.iter().cloned().collect(),
             empty: self.empty.iter().cloned().collect(),
             omit: self.omit.iter().cloned().collect(),
@@ -220,7 +229,9 @@ pub(super) async fn apply(
         let info: Info = session.client.get("/info", &[]).await?;
         facts.remaps_users = info.security_options.iter().any(|it| it == "name=userns");
     }
-    if options.mode.is_some() || options.https.iter().any(Https::lacks_port) {
+    let needs_ports =
+        options.traefik_routes == Some(true) || options.https.iter().any(Https::lacks_port);
+    if options.mode.is_some() || needs_ports {
         facts.images = images(session, stack, builds).await;
         // What is yet to be built has nothing to read.
         let unbuilt = stack.services.iter().filter(|it| builds.is_own(it));
@@ -228,8 +239,10 @@ pub(super) async fn apply(
             facts.images.entry(spec.name.clone()).or_default();
         }
     }
-    let routes = protect::route(stack, project, &options.https, &facts).map_err(invalid)?;
     let (mut report, mut found) = (Report::default(), Vec::new());
+    let routes = protect::route(stack, project, options, &facts, &mut found).map_err(invalid)?;
+    // They explain a refusal for a route that would be lost.
+    project::warn(session, &std::mem::take(&mut found));
     if options.mode.is_some() {
         let files = ProjectFiles::of(&project.directory);
         report = protect::apply(stack, project, options, &facts, &files, &mut found)

@@ -15,6 +15,7 @@ use notation::mounts::{
 use super::files::{self, Checkout, FileKind};
 use super::places::{BindSource, Places, quoted};
 use super::{Decision, Work, container, is_listed, mounts, names, volumes};
+use crate::Warning;
 use crate::paths::join;
 use crate::stack::{Stack, WantedSecretOrConfig, labelled};
 use uploads::Packed;
@@ -68,7 +69,17 @@ pub(super) fn convert(work: &mut Work<'_>, stack: &mut Stack, checkout: &dyn Che
             binds.work.refuse(spec, "volumes", why);
         }
     }
+    let is_unasked =
+        |it: &&BindSource| !(it.is_local() || binds.exists(it) || binds.may_be_empty(it));
+    let unasked = Vec::from_iter(binds.roots.iter().filter(is_unasked).map(|it| Warning {
+        about: format!("stack {}", stack.name),
+        message: format!(
+            "the volume of {} starts empty, without what a host has there: to bring data along, first run `starling migrate --from ssh://HOST {}`",
+            it.shown, stack.name
+        ),
+    }));
     let (roots, secrets) = (binds.roots, binds.secrets);
+    work.warnings.extend(unasked);
     let outdated = &work.facts.swarm.outdated;
     let needs_new_nodes = !(roots.is_empty() && secrets.is_empty());
     if let Some(spec) = (stack.services.first()).filter(|_| needs_new_nodes && !outdated.is_empty())
@@ -90,7 +101,11 @@ fn is_converted(spec: &ServiceSpec, mount: &Mount, place: &BindSource) -> bool {
 
 /// Whether a path that does not exist is probably meant to be a file.
 fn looks_like_file(place: &BindSource) -> bool {
-    let name = place.path.rsplit('/').next().unwrap_or_default();
+    has_name_of_file(&place.path)
+}
+
+fn has_name_of_file(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or_default();
     let ending = name.rsplit_once('.').filter(|(stem, _)| !stem.is_empty());
     let is_word = |it: &str| it != "d" && it.len() <= 5 && it.starts_with(char::is_alphabetic);
     name == ".env" || name.ends_with("file") || ending.is_some_and(|(_, it)| is_word(it))
@@ -103,6 +118,16 @@ impl Binds<'_, '_> {
 
     fn may_be_empty(&self, place: &BindSource) -> bool {
         self.work.options.empty.contains(&place.shown)
+    }
+
+    /// Whether a path of the hosts, which the client cannot see, may be a file. A volume would give the service a directory.
+    fn may_be_file(&self, mount: &Mount, place: &BindSource) -> bool {
+        let is_program = ["/bin", "/sbin"].map(|it| join(&place.path, "..").ends_with(it));
+        !self.may_be_empty(place)
+            && (looks_like_file(place)
+                || has_name_of_file(&mount.target)
+                || is_program.contains(&true)
+                || self.kind(place) == Ok(Some(FileKind::File)))
     }
 
     /// Whether the running service has an archive at `target`.
@@ -136,7 +161,11 @@ impl Binds<'_, '_> {
                 self.roots.extend(outwards.filter(exists));
                 let is_written = !mount.read_only || self.has_disabled_writer(&place);
                 let is_data = match self.kind(&place) {
-                    _ if !place.is_local() => self.may_be_empty(&place),
+                    _ if !place.is_local() => {
+                        self.may_be_empty(&place)
+                            || (options.absolute_volumes == Some(true)
+                                && !self.may_be_file(mount, &place))
+                    }
                     Ok(Some(kind)) => kind == FileKind::Directory,
                     Ok(None) => {
                         self.may_be_empty(&place)
@@ -179,7 +208,7 @@ impl Binds<'_, '_> {
 
     fn keep(&mut self, spec: &mut ServiceSpec, mount: Mount) {
         if mount.kind == "bind" && mount.source.ends_with("/docker.sock") {
-            let why = "through the socket, it sees only the containers of its own host: a proxy that finds services that way needs its provider for swarms, or use --https instead";
+            let why = "through the socket, it sees only the containers of its own host: a proxy that finds services that way needs its provider for swarms, or use --https or --traefik-routes instead";
             self.work.warn(spec, "volumes", why.into());
         } else if mount.kind == "bind" && has_user_files(&mount.source) {
             let row = Decision {
@@ -209,13 +238,24 @@ impl Binds<'_, '_> {
         let is_uploaded = self.work.options.upload.contains(shown);
         let root = self.root_of(place).filter(|_| !is_uploaded);
         if !place.is_local() && !is_uploaded {
+            let may_be_file = self.may_be_file(&mount, place);
             match root {
+                Some(root) if self.exists(&root) => {
+                    self.mount_volume(spec, &mount, place, &root)?
+                }
+                // A missing part of a volume becomes a directory.
+                Some(root) if may_be_file && root != *place && !self.may_be_empty(&root) => {
+                    return Err(format!(
+                        "it may be a file, which the new volume of {} lacks. To upload it from this computer, read-only, add `--upload {word}`; if it is a directory, add `--empty {word}`",
+                        root.shown
+                    ));
+                }
                 Some(root) => self.mount_volume(spec, &mount, place, &root)?,
                 None if mount.read_only => {
                     self.keep(spec, mount.clone());
                     self.mount_inner(spec, &mount, place)?;
                 }
-                None if looks_like_file(place) => {
+                None if may_be_file => {
                     return Err(format!(
                         "each host would have its own file there. To upload it from this computer, read-only, add `--upload {word}`; if each host has it, write `ro`; if it is a directory, add `--empty {word}` for a new volume"
                     ));
@@ -224,7 +264,7 @@ impl Binds<'_, '_> {
                     // All services that share the path must get the same volume.
                     let key = names::encoded(shown.rsplit('/').next().unwrap_or_default());
                     return Err(format!(
-                        "each host would have its own files there. Write `{key}-data:{target}` and declare that volume, or add `--empty {word}` for a new volume; if all hosts share the path, write `{SHARED_MOUNTS_LABEL}: {target}` below deploy.labels"
+                        "each host would have its own files there. Write `{key}-data:{target}` and declare that volume, or add `--empty {word}` for a new volume, or `--absolute-volumes` for one at each such path; if all hosts share the path, write `{SHARED_MOUNTS_LABEL}: {target}` below deploy.labels"
                     ));
                 }
             }

@@ -1,22 +1,24 @@
-//! `--https`: a route that the file does not have.
+//! `--https`: a route that the file does not have, and the ports that routes take the place of.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use api_types::routing::ROUTE_LABEL;
-use api_types::service::{Service, ServiceSpec};
+use api_types::service::{PortConfig, Service, ServiceSpec};
 
-use super::{Decision, Facts, invalid, key_of};
+use super::traefik_routes::{self, is_on_host_network};
+use super::{Decision, Facts, Options, invalid, key_of};
 use crate::stack::{Stack, full_name};
-use crate::{Error, Project, routes};
+use crate::{Error, Project, Warning, routes};
 
-/// The label in which a service remembers its names, as `HOST:PORT,HOST:PORT`.
+/// The label in which a service remembers its names, as `HOST:PORT,HOST:PORT/PATH`.
 const REMEMBERED: &str = "starling.stack.https";
 /// The ports of the routers.
 const ROUTER_PORTS: [u32; 2] = [80, 443];
 /// The port of plain HTTP, which is chosen among several.
 const HTTP: u32 = 80;
 
-/// One `--https SERVICE=HOST[:PORT]`.
+/// One `--https SERVICE=HOST[:PORT][/PATH]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Https {
     /// The service's key in the file.
@@ -25,6 +27,8 @@ pub struct Https {
     host: String,
     /// The port of its containers.
     port: Option<u32>,
+    /// Empty for the whole host, or else without a final slash.
+    path: String,
 }
 
 impl Https {
@@ -33,12 +37,13 @@ impl Https {
     /// # Errors
     /// Fails with an example.
     pub fn parse(text: &str) -> Result<Https, String> {
-        let example = "write SERVICE=NAME or SERVICE=NAME:PORT, such as web=shop.example.com:8000";
+        let example = "write SERVICE=NAME[:PORT][/PATH], such as web=shop.example.com:8000 or api=shop.example.com/api";
         let (service, name) = text.split_once('=').ok_or(example)?;
         let name = name
             .strip_prefix("https://")
             .unwrap_or(name)
             .trim_end_matches('/');
+        let (name, path) = name.split_at(name.find('/').unwrap_or(name.len()));
         let (host, port) = match name.split_once(':') {
             Some((host, port)) => (
                 host,
@@ -47,13 +52,19 @@ impl Https {
             None => (name, None),
         };
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "-.*".contains(it);
-        if service.is_empty() || !host.chars().all(is_plain) {
+        let is_segment = |it: &str| {
+            let is_plain = |it: char| it.is_ascii_alphanumeric() || "-._~@".contains(it);
+            !host.is_empty() && !matches!(it, "" | "." | "..") && it.chars().all(is_plain)
+        };
+        let has_plain_path = path.split('/').skip(1).all(is_segment);
+        if service.is_empty() || !host.chars().all(is_plain) || !has_plain_path {
             return Err(example.into());
         }
         Ok(Https {
             service: service.into(),
             host: host.to_ascii_lowercase(),
             port: port.map(|it| it.get().into()),
+            path: path.into(),
         })
     }
 
@@ -89,35 +100,50 @@ pub(super) fn complete(
     remembered.retain(|old| {
         flags
             .iter()
-            .all(|it| it.service != old.service && it.host != old.host)
+            .all(|it| it.service != old.service && (&it.host, &it.path) != (&old.host, &old.path))
     });
     flags.retain(|it| !it.host.is_empty());
     flags.extend(remembered);
     Ok(flags)
 }
 
-/// Gives the services their routes.
+/// Gives the services the routes of `--traefik-routes` and `--https`, and names those options where they would help.
 ///
 /// # Errors
 /// Fails if a port is in doubt, or another service publishes a port of the routers.
 pub fn route(
     stack: &mut Stack,
     project: &Project,
-    names: &[Https],
+    options: &Options,
     facts: &Facts,
+    warnings: &mut Vec<Warning>,
 ) -> Result<Vec<Decision>, Error> {
-    let mut rows = Vec::new();
-    for spec in stack.services.iter_mut().filter(|_| !names.is_empty()) {
-        let key = key_of(project, spec);
+    let mut rows = match options.traefik_routes {
+        Some(true) => traefik_routes::add(stack, project, facts, warnings),
+        _ => Vec::new(),
+    };
+    let (names, has_translated) = (&options.https, !rows.is_empty());
+    // Such a service may reach the others through 127.0.0.1.
+    let uses_loopback = stack.services.iter().any(is_on_host_network);
+    for spec in &mut stack.services {
+        let (key, first) = (key_of(project, spec), rows.len());
         let own = Vec::from_iter(names.iter().filter(|it| it.service == key));
-        let mut remembered = Vec::new();
-        for (index, Https { host, port, .. }) in own.iter().enumerate() {
-            let port = port.map_or_else(|| only_port(spec, key, host, facts), Ok)?;
-            remembered.push(format!("{host}:{port}"));
-            let label = format!("https://{host},port={port}");
-            let is_in_file = routes::of(&spec.labels).any(|(_, text)| routes::key(text) == *host);
+        let (mut remembered, mut routed) = (Vec::new(), Vec::new());
+        for (
+            index,
+            Https {
+                host, port, path, ..
+            },
+        ) in own.iter().enumerate()
+        {
+            let port = port.map_or_else(|| only_port(spec, key, (host, path), facts), Ok)?;
+            remembered.push(format!("{host}:{port}{path}"));
+            routed.push(port);
+            let source = format!("{host}{path}");
+            let label = format!("https://{source},port={port}");
+            let is_in_file = routes::of(&spec.labels).any(|(_, text)| routes::key(text) == source);
             rows.push(Decision {
-                source: host.clone(),
+                source,
                 services: [key.to_owned()].into(),
                 kind: "route",
                 detail: match is_in_file {
@@ -132,32 +158,109 @@ pub fn route(
                     .insert(format!("{ROUTE_LABEL}.https-{}", index + 1), label);
             }
         }
+        // Something on its host may use a port that a service has had beside its names.
+        let deployed = facts.deployed.iter().map(|it| &it.spec);
+        let named =
+            deployed.filter(|it| it.name == spec.name && it.labels.contains_key(REMEMBERED));
+        let kept = Vec::from_iter(named.flat_map(published).map(|it| it.target_port));
         let ports = &mut spec.endpoint_spec.get_or_insert_default().ports;
-        let taken = ports.extract_if(.., |it| {
-            it.protocol == "tcp" && ROUTER_PORTS.contains(&it.published_port)
-        });
-        for port in taken.map(|it| it.published_port) {
-            match rows.last_mut().filter(|_| !own.is_empty()) {
-                Some(row) => row.detail += &format!(", instead of publishing {port}"),
-                None => {
-                    return invalid(format!(
-                        "services.{key}.ports: it publishes {port}, which --https needs on every host. If it is the application's own proxy, leave out --https, or remove the name with `--https {}=`",
-                        names[0].service
-                    ));
-                }
+        let is_replaced = |it: &mut PortConfig| match is_of_routers(it) {
+            true => has_translated || !names.is_empty(),
+            false => {
+                is_local(it)
+                    && !uses_loopback
+                    && routed.contains(&it.target_port)
+                    && !kept.contains(&it.target_port)
             }
+        };
+        for port in ports.extract_if(.., is_replaced) {
+            let number = port.published_port;
+            let at = routed.iter().rposition(|it| *it == port.target_port);
+            let Some(at) = at.or(routed.len().checked_sub(1)) else {
+                let (flag, way) = match names.first() {
+                    Some(it) => (
+                        "--https",
+                        format!("remove the name with `--https {}=`", it.service),
+                    ),
+                    None => (
+                        "--traefik-routes",
+                        "remove that service from the files".into(),
+                    ),
+                };
+                return invalid(format!(
+                    "services.{key}.ports: it publishes {number}, which {flag} needs on every host. If it is the application's own proxy, leave out {flag}, or {way}"
+                ));
+            };
+            rows[first + at].detail += &match is_of_routers(&port) {
+                true => format!(", instead of publishing {number}"),
+                false => format!(", instead of publishing {number} at {}", port.host_ip),
+            };
         }
         if !own.is_empty() {
             spec.labels.insert(REMEMBERED.into(), remembered.join(","));
         }
+        if let Some(value) = options.traefik_routes {
+            (spec.labels).insert(traefik_routes::REMEMBERED.into(), value.to_string());
+        }
+    }
+    let all = || stack.services.iter().flat_map(published);
+    // The stack's own proxy runs beside the services.
+    if options.traefik_routes.is_none() && !all().any(is_of_routers) {
+        warnings.extend(traefik_routes::hints(stack, project));
+    }
+    if options.mode.is_some() && !uses_loopback && all().all(is_local) {
+        warnings.extend(hints(stack, project, facts));
     }
     Ok(rows)
 }
 
+fn published(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
+    let ports = spec.endpoint_spec.iter().flat_map(|it| &it.ports);
+    ports.filter(|it| it.protocol == "tcp")
+}
+
+fn is_of_routers(port: &PortConfig) -> bool {
+    port.protocol == "tcp" && ROUTER_PORTS.contains(&port.published_port)
+}
+
+fn is_local(port: &PortConfig) -> bool {
+    port.protocol == "tcp"
+        && port
+            .host_ip
+            .parse()
+            .is_ok_and(|it: IpAddr| it.is_loopback())
+}
+
+/// Names `--https` for the ports of a stack that has all of them on 127.0.0.1. Once it has a route, those that remain
+/// are probably meant to be private, so only a new service is told.
+fn hints(stack: &Stack, project: &Project, facts: &Facts) -> Vec<Warning> {
+    let has_route = |spec: &ServiceSpec| routes::of(&spec.labels).next().is_some();
+    let is_served = stack.services.iter().any(has_route);
+    let mut all = Vec::new();
+    for spec in stack.services.iter().filter(|it| !has_route(it)) {
+        if is_served && facts.deployed.iter().any(|it| it.spec.name == spec.name) {
+            continue;
+        }
+        let key = key_of(project, spec);
+        all.extend(published(spec).map(|port| Warning {
+            about: format!("services.{key}.ports"),
+            message: format!(
+                "a proxy on one host loses port {} when the stack leaves that host: if it is for the public, replace it with `--https {key}=NAME:{}[/PATH]`",
+                port.published_port, port.target_port
+            ),
+        }));
+    }
+    all
+}
+
 /// The port that the service publishes, or else that its image exposes.
-fn only_port(spec: &ServiceSpec, key: &str, host: &str, facts: &Facts) -> Result<u32, Error> {
-    let published = spec.endpoint_spec.iter().flat_map(|it| &it.ports);
-    let published = Vec::from_iter(published.filter(|it| it.protocol == "tcp"));
+fn only_port(
+    spec: &ServiceSpec,
+    key: &str,
+    (host, path): (&str, &str),
+    facts: &Facts,
+) -> Result<u32, Error> {
+    let published = Vec::from_iter(published(spec));
     let as_http = published.iter().find(|it| it.published_port == HTTP);
     let mut ports = BTreeSet::from_iter(as_http.map(|it| it.target_port));
     if ports.is_empty() {
@@ -175,7 +278,7 @@ fn only_port(spec: &ServiceSpec, key: &str, host: &str, facts: &Facts) -> Result
         [port] => Ok(port),
         ref all if all.contains(&HTTP) => Ok(HTTP),
         _ => invalid(format!(
-            "--https: the port on which {key} serves HTTP is unknown: write `--https {key}={host}:PORT`"
+            "--https: the port on which {key} serves HTTP is unknown: write `--https {key}={host}:PORT{path}`"
         )),
     }
 }

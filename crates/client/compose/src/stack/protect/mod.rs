@@ -20,6 +20,7 @@ pub(super) mod places;
 mod ports;
 mod record;
 mod standbys;
+mod traefik_routes;
 mod variables;
 mod volumes;
 
@@ -31,6 +32,7 @@ pub use losses::{Loss, Running, keep_secrets, load};
 pub use names::{anonymous_volume, directory_volume};
 pub use options::{Mode, Options, PROTECTED, spellings};
 pub use record::completed;
+pub use traefik_routes::{replace_traefik_networks, traefik_routes};
 pub use volumes::{ensure_none_is_dropped, ensure_none_is_left};
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +69,7 @@ pub struct Facts {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Decision {
-    /// What the file has: a path, a volume, or a host name of `--https`.
+    /// What the file has: a path, a volume, or the host and path of a route.
     pub source: String,
     /// The keys of the services that use it.
     pub services: BTreeSet<String>,

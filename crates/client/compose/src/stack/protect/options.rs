@@ -8,7 +8,7 @@ pub use notation::mounts::PROTECTED_LABEL as PROTECTED;
 use super::files::inside;
 use super::places::Places;
 use super::{Https, invalid};
-use crate::stack::Stack;
+use crate::stack::{Stack, full_name};
 use crate::{Error, Project};
 
 /// The label with the paths of `--upload`, as a JSON list.
@@ -17,6 +17,8 @@ const UPLOAD: &str = "starling.stack.upload";
 const OMIT: &str = "starling.stack.omit";
 /// The label with the value of `--backup-every`.
 const BACKUP_EVERY: &str = "starling.stack.backup-every";
+/// The label of a stack with `--absolute-volumes`.
+const ABSOLUTE_VOLUMES: &str = "starling.stack.absolute-volumes";
 
 /// Which standbys a protected stack gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +68,10 @@ pub struct Options {
     pub backup_every: Option<String>,
     /// `--https`.
     pub https: Vec<Https>,
+    /// `--traefik-routes`.
+    pub traefik_routes: Option<bool>,
+    /// `--absolute-volumes`.
+    pub absolute_volumes: Option<bool>,
     /// `--upload`: the directories that are settings although they are mounted writable.
     pub upload: BTreeSet<String>,
     /// `--empty`: the paths and volumes that may start without data.
@@ -89,6 +95,21 @@ pub fn spellings<'a>(names: impl IntoIterator<Item = &'a String>) -> BTreeSet<St
     all.collect()
 }
 
+/// The value of a label in which the `deployed` services remember an option.
+pub(super) fn remembered<'a>(
+    project: &Project,
+    deployed: &'a [Service],
+    label: &str,
+) -> Option<&'a String> {
+    let names = BTreeSet::from_iter(project.services.keys().map(|it| full_name(project, it)));
+    let mut services = Vec::from_iter(deployed.iter().filter(|it| names.contains(&it.spec.name)));
+    // A service that has left the files keeps the labels of an earlier deploy.
+    if services.is_empty() {
+        services.extend(deployed);
+    }
+    services.iter().find_map(|it| it.spec.labels.get(label))
+}
+
 impl Options {
     /// Adds what the deployed services remember, and gives the paths one spelling.
     ///
@@ -100,13 +121,7 @@ impl Options {
         stack: &Stack,
         deployed: &[Service],
     ) -> Result<Options, Error> {
-        let is_wanted = |it: &&Service| stack.services.iter().any(|new| new.name == it.spec.name);
-        let mut services = Vec::from_iter(deployed.iter().filter(is_wanted));
-        // A service that has left the files keeps the labels of an earlier deploy.
-        if services.is_empty() {
-            services.extend(deployed);
-        }
-        let label = |key| services.iter().find_map(|it| it.spec.labels.get(key));
+        let label = |key| remembered(project, deployed, key);
         let remembered = label(PROTECTED).map(|text| Mode::parse(text).unwrap_or(Mode::Auto));
         self.mode = self.mode.or(remembered).filter(|it| *it != Mode::Off);
         if self.mode.is_none() && !(self.upload.is_empty() && self.empty.is_empty()) {
@@ -125,6 +140,11 @@ impl Options {
         if self.mode.is_none() && self.backup_every.is_some() {
             return invalid("--backup-every needs --protect".into());
         }
+        if self.mode.is_none() && self.absolute_volumes.is_some() {
+            return invalid("--absolute-volumes needs --protect".into());
+        }
+        self.absolute_volumes = (self.absolute_volumes).or(label(ABSOLUTE_VOLUMES).map(|_| true));
+        self.traefik_routes = super::traefik_routes(self.traefik_routes, project, deployed);
         let every = self.backup_every.as_ref().or(label(BACKUP_EVERY));
         self.backup_every = every
             .and_then(|it| super::backup_interval(it).ok())
@@ -180,6 +200,9 @@ impl Options {
                     .clone()
                     .map(|it| (BACKUP_EVERY.into(), it)),
             );
+            if self.absolute_volumes == Some(true) {
+                spec.labels.insert(ABSOLUTE_VOLUMES.into(), "true".into());
+            }
             for (key, paths) in [(UPLOAD, &self.upload), (OMIT, &self.omit)] {
                 if !paths.is_empty() {
                     let paths = serde_json::json!(paths).to_string();

@@ -629,3 +629,21 @@ fn an_empty_file_is_not_uploaded_while_a_node_would_mount_it_over_its_data() {
         assert_eq!(swarm.mounts("db"), ["/d app_dir.data", files]);
     }
 }
+
+#[test]
+fn an_upload_that_only_root_could_read_is_named_once() {
+    for (user, warns) in [("root", true), ("www", false)] {
+        let mut swarm = Swarm::with(&["?conf/key=1", "conf/open=2"]);
+        swarm.disk.private.insert("/ann/app/conf/key".into());
+        let web = format!("web: {{image: i, user: {user}, volumes: ['./conf:/c:ro']}}");
+        for warns in [warns, false] {
+            swarm.deploy(&web, "--protect").unwrap();
+            let said = &swarm.said;
+            assert_eq!(
+                said.contains("may not read some (./conf/key)"),
+                warns,
+                "{said}"
+            );
+        }
+    }
+}

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::image::Declared;
+use api_types::network::Network;
 use api_types::service::{Service, ServiceSpec};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use compose::stack::protect::{
@@ -26,6 +27,8 @@ pub(super) struct Disk {
     /// What Git says instead of an answer.
     pub(super) error: Option<String>,
     pub(super) umask: u32,
+    /// The files that only their owner may read.
+    pub(super) private: BTreeSet<String>,
 }
 
 impl Disk {
@@ -39,10 +42,12 @@ impl Checkout for Disk {
     fn stat(&self, path: &str, _: bool) -> Result<Option<(FileKind, u32)>, String> {
         let path = &self.real(path)?;
         let is_directory = !Disk::below(self.files.keys(), path).is_empty();
-        let file = self
-            .files
-            .get(path)
-            .map(|_| (FileKind::File, 0o666 & !self.umask));
+        let mode = if self.private.contains(path) {
+            0o600
+        } else {
+            0o666 & !self.umask
+        };
+        let file = self.files.get(path).map(|_| (FileKind::File, mode));
         Ok(file.or(is_directory.then_some((FileKind::Directory, 0o777 & !self.umask))))
     }
 
@@ -96,6 +101,9 @@ pub(super) struct Swarm {
     pub(super) facts: Facts,
     /// The volumes that every image declares.
     pub(super) declared: Vec<String>,
+    /// Whether the images can be read.
+    pub(super) reads_images: bool,
+    pub(super) networks: Vec<Network>,
     /// Those of the last deploy, with its table and summary.
     pub(super) said: String,
     /// The content of each version of a secret.
@@ -114,6 +122,8 @@ impl Swarm {
             disk: Disk::default(),
             facts,
             declared: Vec::new(),
+            reads_images: true,
+            networks: Vec::new(),
             said: String::new(),
             secrets: Texts::new(),
             environment: [("HOME".into(), "/ann".into())].into(),
@@ -208,7 +218,13 @@ impl Swarm {
         } else {
             "{}"
         };
-        let file = format!("{{services: {{{services}}}, volumes: {volumes}, secrets: {secrets}}}");
+        let networks = match services.contains("networks: [proxy") || services.contains("[base]") {
+            true => ", networks: {proxy: {external: true}, base: {external: true}}",
+            false => "",
+        };
+        let file = format!(
+            "{{services: {{{services}}}, volumes: {volumes}, secrets: {secrets}{networks}}}"
+        );
         self.disk.files.insert(absolute("compose.yaml"), file);
         let (files, given) = (self.disk.files.clone(), options(flags));
         let kept = protect::spellings(&given.keep);
@@ -241,6 +257,12 @@ impl Swarm {
             &[],
             &protect::keep_secrets(&mut project, &self.facts.deployed, &kept, &files),
         )?;
+        let mut warnings = Vec::new();
+        if protect::traefik_routes(given.traefik_routes, &project, &self.facts.deployed)
+            == Some(true)
+        {
+            warnings = protect::replace_traefik_networks(&mut project, &self.networks);
+        }
         let mut stack = stack::convert(&project, &files, &mut Vec::new()).unwrap();
         let declared = Declared {
             volumes: self.declared.clone(),
@@ -250,16 +272,15 @@ impl Swarm {
             .services
             .iter()
             .map(|it| (it.name.clone(), declared.clone()));
-        self.facts.images = images.collect();
+        self.facts.images = images.filter(|_| self.reads_images).collect();
         let (facts, text) = (&self.facts, |error: compose::Error| error.to_string());
         let options = given
             .complete(&project, &stack, &facts.deployed)
             .map_err(text)?;
-        protect::route(&mut stack, &project, &options.https, facts).map_err(text)?;
-        let (mut warnings, lines) = (Vec::new(), |all: &[Warning]| {
-            String::from_iter(all.iter().map(|it| format!("{it}\n")))
-        });
-        self.said.clear();
+        let lines = |all: &[Warning]| String::from_iter(all.iter().map(|it| format!("{it}\n")));
+        let routes =
+            protect::route(&mut stack, &project, &options, facts, &mut warnings).map_err(text)?;
+        self.said = lines(&warnings);
         let mut record = None;
         if options.mode.is_some() {
             let report = protect::apply(
@@ -277,6 +298,7 @@ impl Swarm {
             let rows = report
                 .decisions
                 .iter()
+                .chain(&routes)
                 .map(|it| format!("{}: {}\n", it.source, it.detail));
             self.said = lines(&warnings)
                 + &String::from_iter(rows)
@@ -351,6 +373,8 @@ fn options(flags: &str) -> Options {
         match flag.split_once('=').unwrap_or((flag, "true")) {
             ("--protect", mode) => options.mode = Some(Mode::parse(mode).unwrap()),
             ("--spread", value) => options.spread = Some(value == "true"),
+            ("--absolute-volumes", value) => options.absolute_volumes = Some(value == "true"),
+            ("--traefik-routes", value) => options.traefik_routes = Some(value == "true"),
             ("--backup-every", every) => options.backup_every = Some(every.into()),
             ("--https", name) => options.https.push(Https::parse(name).unwrap()),
             ("--upload", path) => drop(options.upload.insert(path.into())),

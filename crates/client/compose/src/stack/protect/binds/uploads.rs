@@ -37,6 +37,8 @@ pub(super) struct Packed {
     pub(super) bytes: usize,
     /// The files in a directory that Git does not track.
     untracked: Vec<String>,
+    /// The new files and directories that not all users may read.
+    private: Vec<String>,
     /// Whether the swarm supplies some.
     has_kept: bool,
 }
@@ -364,7 +366,19 @@ impl Binds<'_, '_> {
         let untracked = named
             .clone()
             .filter(|it| it.origin == UNTRACKED && !it.path.is_empty());
+        let is_private = |entry: &&Entry| {
+            let mut earlier = before.iter().flat_map(|it| &it.files);
+            let is_known = match entry.kind {
+                FileKind::Directory => before.is_some(),
+                _ => earlier.any(|it| it.path == entry.path && it.mode == entry.mode),
+            };
+            // The others are created in the volume.
+            let is_mounted = entry.mode <= 0o777 && entry.kind != FileKind::Link;
+            is_mounted && entry.mode & 0o004 == 0 && !is_known
+        };
+        let private = found.entries.iter().filter(is_private);
         let mut packed = Packed {
+            private: private.map(|it| inside(&place.shown, &it.path)).collect(),
             files: named.count(),
             untracked: untracked.map(|it| it.path.clone()).collect(),
             has_kept: stored.is_some(),
@@ -434,6 +448,14 @@ impl Binds<'_, '_> {
     ) {
         if packed.secret.is_empty() {
             return;
+        }
+        let user = container(spec).user.split(':').next();
+        if matches!(user, Some("" | "0" | "root")) && !packed.private.is_empty() {
+            let why = format!(
+                "an upload belongs to the container's user, and others may not read some ({}): if the program starts as root and changes its user, run `chmod o+rX` on them",
+                listed(&packed.private)
+            );
+            self.work.warn(spec, "volumes", why);
         }
         let untracked = packed.untracked.iter();
         remember(

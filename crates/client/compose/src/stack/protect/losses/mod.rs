@@ -9,6 +9,7 @@ mod changes;
 mod data;
 mod mounts;
 mod ports;
+mod routes;
 mod settings;
 mod variables;
 
@@ -125,6 +126,7 @@ pub(super) fn compare(
         writers.unwrap_or_default(),
         data,
         ports,
+        routes::compare(work, stack),
     ];
     let is_accepted = |name: &String| work.options.accept.contains(name);
     let all = all.into_iter().flatten();
