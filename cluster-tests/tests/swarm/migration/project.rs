@@ -1,12 +1,13 @@
-//! A Compose project goes from a host without a swarm to a swarm, as docs/guides/one-server-to-three.md describes. Needs root.
+//! A Compose project goes from a host without a swarm to a swarm, with a copy and a deploy of its own. Needs root.
 
 mod lost_hosts;
+mod rehearsed;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::hosts::manual::{Page, Reader};
+use cluster_tests::hosts::manual::Reader;
 use cluster_tests::hosts::registries::{REGISTRY, registry, sh};
 use cluster_tests::hosts::{Api, Background, Cluster, Host, IMAGE, Story, eventually, rootfs_tar};
 use cluster_tests::moves::programs;
@@ -96,8 +97,7 @@ fn a_compose_project_leaves_docker_with_its_data() -> Result<()> {
     reader.stand_in("ssh://old", it.address());
     reader.stand_in("/srv", it.old().dir().display());
     reader.stand_in("on old", "on w2");
-    let page = Page::read("docs/guides/one-server-to-three.md")?;
-    story.step("the check changes nothing", || it.check(&reader, &page))?;
+    story.step("the check changes nothing", || it.check(&reader))?;
     story.step("refusals leave the project running", || it.refuse())?;
     story.step("a writer during the copy", || it.disturb())?;
     story.step("an interrupted copy", || it.interrupt())?;
@@ -109,11 +109,10 @@ fn a_compose_project_leaves_docker_with_its_data() -> Result<()> {
         it.go_back(&rows)?;
         it.query(&it.exec("db"), "delete from orders where id > 4000")?;
         it.docker("docker exec shop-web-1 sh -c 'echo new >/uploads/second'")?;
-        reader.follows(&page, "Copy the data")?;
+        it.migrate("shop", 0, &["run 'starling stack deploy --protect shop'"])?;
         it.has_equal_files()
     })?;
-    story.step("a stack finds the data", || it.deploy(&reader, &page))?;
-    page.finish()?;
+    story.step("a stack finds the data", || it.deploy(&reader))?;
     story.step("no later run replaces what the stack has written", || {
         it.repeat()
     })?;
@@ -297,9 +296,9 @@ impl Shop {
         Ok(self.docker("docker ps -q")?.lines().count())
     }
 
-    fn check(&self, reader: &Reader, page: &Page) -> Result<()> {
+    fn check(&self, reader: &Reader) -> Result<()> {
         let before = self.docker_state()?;
-        let printed = reader.follows(page, "Check")?;
+        let printed = reader.sh("starling migrate --from ssh://old --check shop")?;
         has_all(
             &printed,
             &[
@@ -441,10 +440,12 @@ impl Shop {
         has_all(&self.query(&self.exec("db"), ROWS)?, &[rows])
     }
 
-    fn deploy(&self, reader: &Reader, page: &Page) -> Result<()> {
+    fn deploy(&self, reader: &Reader) -> Result<()> {
         fs::write(reader.dir().join("compose.yaml"), SHOP)?;
         reader.sh("cp checkout/.env checkout/app.conf .")?;
-        reader.follows(page, "Deploy")?;
+        let check = reader.sh("starling migrate --from ssh://old --check shop")?;
+        has_all(&check, &["deploy: rehearsed"])?;
+        reader.sh("starling stack deploy --protect --detach=false shop")?;
         has_all(
             &self.query("starling service exec shop_db", ROWS)?,
             &["4000|"],

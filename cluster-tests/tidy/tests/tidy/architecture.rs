@@ -204,6 +204,8 @@ const ARROWS: &[(&str, &[&str])] = &[
             "api-types",
             "client",
             "console",
+            "commands",
+            "deploy",
         ],
     ),
     ("dashboard", &["client", "console"]),

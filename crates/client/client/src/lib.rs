@@ -18,6 +18,7 @@ pub use frames::{Frame, FrameDecoder, Stream};
 pub use hijack::Hijacked;
 pub use host::{Connection, DEFAULT_CONTEXT, Environment, Host};
 pub use slow::Notify;
+pub use ssh::SharedSsh;
 pub use tls::Tls;
 pub use url::escape;
 

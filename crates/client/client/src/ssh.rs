@@ -2,13 +2,139 @@
 
 use super::host::CONNECT_TIMEOUT;
 use crate::error::{Error, Result};
+use isolation::lock;
+use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::DirBuilderExt;
+use std::pin::Pin;
+use std::process::Stdio;
+use std::sync::Mutex;
+use std::task::{Context, Poll, ready};
+use std::time::SystemTime;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 
 /// Runs whichever client the remote host has. Uses `sh`, since the user's login shell could be any shell.
 const REMOTE_CLIENT: &str = r#"sh -c 'exec "$(command -v starling || echo docker)" "$@"' sh"#;
+
+/// The seconds for which an unused shared connection stays, as after this process was killed.
+const PERSIST_SECONDS: u32 = 30;
+/// How the daemon's first response begins.
+const RESPONSE: &[u8] = b"HTTP/1.";
+/// The most bytes that may precede it. A message of the day has a few hundred.
+const MAX_GREETING_BYTES: usize = 64 << 10;
+
+/// While connections are shared: the directory of their sockets, and whether the user's settings share those of an address.
+static SHARING: Mutex<Option<(String, BTreeMap<String, bool>)>> = Mutex::new(None);
+
+/// While this exists, the process has one SSH connection to each host. A firewall may limit them, as `ufw limit` does.
+pub struct SharedSsh(());
+
+impl SharedSsh {
+    /// If it cannot create a directory, each stream has its own connection.
+    #[must_use]
+    pub fn begin() -> SharedSsh {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        // On macOS, a path below TMPDIR is too long for a socket.
+        let directory = format!(
+            "/tmp/starling-{}-{}",
+            std::process::id(),
+            now.subsec_nanos()
+        );
+        let created = std::fs::DirBuilder::new().mode(0o700).create(&directory);
+        *lock(&SHARING) = created.ok().map(|()| (directory, BTreeMap::new()));
+        SharedSsh(())
+    }
+}
+
+impl Drop for SharedSsh {
+    fn drop(&mut self) {
+        let Some((directory, _)) = lock(&SHARING).take() else {
+            return;
+        };
+        // Whatever is left after a failure ends by itself.
+        for socket in std::fs::read_dir(&directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
+            let mut ssh = std::process::Command::new("ssh");
+            let _ = (ssh.arg("-S").arg(socket.path()).args(["-Oexit", "host"])).output();
+        }
+        let _ = std::fs::remove_dir_all(directory);
+    }
+}
+
+/// The standard streams of `ssh`, without what a login script prints before the daemon's first response.
+pub(super) struct SshStream {
+    socket: UnixStream,
+    /// What was read, and not passed on yet.
+    start: Vec<u8>,
+    has_begun: bool,
+}
+
+impl AsyncRead for SshStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        while !this.has_begun {
+            let mut bytes = [0; 4096];
+            let mut bytes = ReadBuf::new(&mut bytes);
+            ready!(Pin::new(&mut this.socket).poll_read(cx, &mut bytes))?;
+            this.start.extend(bytes.filled());
+            let at = (this.start.windows(RESPONSE.len())).position(|it| it == RESPONSE);
+            // A frame of HTTP/2 begins with a zero.
+            let at = at.or((this.start.first() == Some(&0)).then_some(0));
+            if let Some(at) = at.or(bytes.filled().is_empty().then_some(this.start.len())) {
+                this.start.drain(..at);
+                this.has_begun = true;
+            } else if this.start.len() > MAX_GREETING_BYTES {
+                return Poll::Ready(Err(io::Error::other(
+                    "the host's login script keeps printing: let it print only on a terminal",
+                )));
+            }
+        }
+        if this.start.is_empty() {
+            return Pin::new(&mut this.socket).poll_read(cx, buffer);
+        }
+        let length = this.start.len().min(buffer.remaining());
+        buffer.put_slice(this.start.drain(..length).as_slice());
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for SshStream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}
+
+impl From<UnixStream> for SshStream {
+    fn from(socket: UnixStream) -> SshStream {
+        SshStream {
+            socket,
+            start: Vec::new(),
+            has_begun: false,
+        }
+    }
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Ssh {
@@ -59,7 +185,7 @@ impl Ssh {
     }
 
     /// Spawns `ssh`, which exits with the connection and prints its own errors.
-    pub(super) fn connect(&self, kill_on_drop: bool) -> Result<(UnixStream, Child)> {
+    pub(super) fn connect(&self, kill_on_drop: bool) -> Result<(SshStream, Child)> {
         self.spawn(kill_on_drop).map_err(|err| {
             Error::Host(format!(
                 "ssh:// requires the ssh command, which cannot be run: {err}"
@@ -67,14 +193,39 @@ impl Ssh {
         })
     }
 
-    fn spawn(&self, kill_on_drop: bool) -> io::Result<(UnixStream, Child)> {
+    /// The options that share a connection. The user's own sharing stays, since a new login may need a second factor.
+    fn sharing(&self) -> Option<[String; 3]> {
+        let mut sharing = lock(&SHARING);
+        let (directory, known) = sharing.as_mut()?;
+        let is_shared = known.entry(self.address.clone()).or_insert_with(|| {
+            let mut ssh = std::process::Command::new("ssh");
+            let settings = ssh.arg("-G").args(&self.arguments).output();
+            let settings = settings.map(|it| it.stdout).unwrap_or_default();
+            let settings = String::from_utf8_lossy(&settings);
+            let mut paths = settings
+                .lines()
+                .filter_map(|it| it.strip_prefix("controlpath "));
+            paths.any(|it| it != "none")
+        });
+        (!*is_shared).then(|| {
+            [
+                "-oControlMaster=auto".to_owned(),
+                format!("-oControlPath={directory}/%C"),
+                format!("-oControlPersist={PERSIST_SECONDS}"),
+            ]
+        })
+    }
+
+    fn spawn(&self, kill_on_drop: bool) -> io::Result<(SshStream, Child)> {
         let (ours, its) = std::os::unix::net::UnixStream::pair()?;
         let its = OwnedFd::from(its);
         let mut ssh = Command::new("ssh");
         if self.is_unattended {
             // A shared connection would keep the groups that the user had when it was opened.
             ssh.args(["-oBatchMode=yes", "-oControlPath=none"]);
-            ssh.stderr(std::process::Stdio::null());
+            ssh.stderr(Stdio::null());
+        } else {
+            ssh.args(self.sharing().into_iter().flatten());
         }
         let child = ssh
             .args(&self.arguments)
@@ -83,13 +234,38 @@ impl Ssh {
             .stdout(its)
             .spawn()?;
         ours.set_nonblocking(true)?;
-        Ok((UnixStream::from_std(ours)?, child))
+        Ok((UnixStream::from_std(ours)?.into(), child))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn what_a_login_script_prints_is_skipped() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+        let endless = "x".repeat(2 * MAX_GREETING_BYTES);
+        for (sent, read) in [
+            (
+                "Welcome\nno newlineHTTP/1.1 200 OK HTTP/1.",
+                Some("HTTP/1.1 200 OK HTTP/1."),
+            ),
+            ("HTTP/1.1 200 OK", Some("HTTP/1.1 200 OK")),
+            ("\0\0\0\x04", Some("\0\0\0\x04")),
+            ("Welcome\n", Some("")),
+            (endless.as_str(), None),
+        ] {
+            let (ours, mut its) = UnixStream::pair().unwrap();
+            let write = async move { drop(its.write_all(sent.as_bytes()).await) };
+            let receive = async move {
+                let mut text = String::new();
+                let done = SshStream::from(ours).read_to_string(&mut text).await;
+                done.ok().map(|_| text)
+            };
+            assert_eq!(tokio::join!(write, receive).1.as_deref(), read);
+        }
+    }
 
     #[test]
     fn a_default_socket_yields_to_that_of_the_address() {

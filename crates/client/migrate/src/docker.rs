@@ -101,6 +101,15 @@ impl Docker {
         stat.ok_or_else(|| self.failed(Error::Failed(why())))
     }
 
+    /// Whether the daemon can tell if a path exists, which it cannot in a directory that is closed to it.
+    pub(crate) async fn can_look_up(&self, route: &str, path: &str) -> Result<bool> {
+        match self.client.head(route, &[("path", path)]).await {
+            Ok(_) | Err(Error::Api { status: 404, .. }) => Ok(true),
+            Err(Error::Api { .. }) => Ok(false),
+            Err(error) => Err(self.failed(error)),
+        }
+    }
+
     /// Returns the container's ID.
     pub(crate) async fn create_container(&self, request: &serde_json::Value) -> Result<String> {
         let created = self

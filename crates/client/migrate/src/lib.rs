@@ -17,24 +17,30 @@ mod project;
 mod report;
 mod survey;
 
-use clap::Args;
+use clap::{Arg, ArgGroup, Args};
 use client::{BoxedFuture, Error, Host, Result};
 use console::session::Session;
 use docker::Docker;
 use report::Level;
 use std::path::PathBuf;
+use std::time::Duration;
 
 const EXAMPLES: &str = "\
 Examples:
   starling migrate --from ssh://old --check shop
-  starling migrate --from ssh://old shop
+  starling migrate --from ssh://old --deploy --https web=shop.example.com shop
   starling migrate --from ssh://m1 --from ssh://w1 --check
   starling migrate --from ssh://m1 --from ssh://w1 --secrets-from-tasks
   starling migrate --from ssh://m1 --from ssh://w1 --start";
 
+/// The heading of the flags that only a deploy or its rehearsal takes.
+const OF_DEPLOY: &str = "Options of the deploy";
+
 /// Arguments of `migrate`.
 #[derive(Debug, Clone, Args)]
 #[command(after_help = EXAMPLES)]
+#[command(group = ArgGroup::new("rehearsal").args(["check", "deploy"]).multiple(true))]
+#[command(mut_args = needs_rehearsal)]
 pub struct MigrateArgs {
     /// A Compose project, which is stopped for the copy. Or only these stacks or services of a swarm, with what they use (default: all)
     #[arg(value_name = "PROJECT|STACK|SERVICE")]
@@ -42,9 +48,15 @@ pub struct MigrateArgs {
     /// Address or context of the project's host. For a Docker swarm, name a manager, and each host that has volumes or its own images
     #[arg(long, required = true, value_name = "DOCKER_HOST")]
     from: Vec<String>,
-    /// Only list what would be copied, would not work or would differ, and estimate a project's pause. The exit code is 3 if something would not work
+    /// Only list what would be copied, would not work or would differ, and estimate a project's pause. In its checkout, also rehearse the deploy. The exit code is 3 if something would not work
     #[arg(long)]
     check: bool,
+    /// Also deploy the project's checkout in this directory with --protect, and wait until it answers. If none of its ports opens, start the old project again
+    #[arg(long)]
+    deploy: bool,
+    /// With --deploy: how long the services may take to answer (default 3m)
+    #[arg(long, value_name = "DURATION", requires = "deploy", value_parser = timeout)]
+    timeout: Option<Duration>,
     /// Also start the services that are complete here and no longer run in Docker
     #[arg(long)]
     start: bool,
@@ -66,6 +78,20 @@ pub struct MigrateArgs {
     /// Store this client's registry credentials with the services
     #[arg(long)]
     with_registry_auth: bool,
+    #[command(flatten, next_help_heading = OF_DEPLOY)]
+    stack: deploy::stack::MigrationFlags,
+}
+
+fn needs_rehearsal(arg: Arg) -> Arg {
+    match arg.get_help_heading() {
+        Some(OF_DEPLOY) => arg.requires("rehearsal"),
+        _ => arg,
+    }
+}
+
+fn timeout(text: &str) -> std::result::Result<Duration, String> {
+    let nanos = notation::units::parse_positive_duration(text)?;
+    Ok(Duration::from_nanos(nanos.unsigned_abs()))
 }
 
 fn rename(text: &str) -> std::result::Result<(String, String), String> {
@@ -86,10 +112,17 @@ pub fn run<'a>(
             let what = format!("cannot read --secrets {}", directory.display());
             std::fs::read_dir(directory).map_err(Error::file(what))?;
         }
+        // A limit on connections must not be reached after the project has stopped.
+        let _shared = client::SharedSsh::begin();
         let hosts = args.from.iter().map(|it| resolve(it));
         let hosts = hosts.collect::<Result<Vec<Host>>>()?;
         if let Some(old) = project::Old::find(args, &hosts).await? {
             return project::run(session, args, &old).await;
+        }
+        if args.deploy {
+            return Err(Error::usage(
+                "--deploy needs one --from that can be reached, and the name of a Compose project there: --check tells what is wrong. A swarm's services take --start",
+            ));
         }
         let mut dockers = Vec::new();
         for (from, host) in args.from.iter().zip(hosts) {

@@ -189,7 +189,8 @@ async fn prepare(
         to_build
             .iter()
             .filter(|_| args.dry_run)
-            .map(|it| project.image_of(it)),
+            .map(|it| project.image_of(it))
+            .chain(args.rehearsal.images()),
     );
     let report = protect::apply(
         session,
@@ -223,6 +224,7 @@ async fn prepare(
     }
     project::warn(session, &trial::waits(&plan, &outcomes));
     if args.dry_run {
+        (args.rehearsal).keep((project, stack), (&plan, &outcomes), &report, &to_build);
         let mut whole = StackDeployResponse::default();
         if let Some(after) = after {
             let has_standbys = plan

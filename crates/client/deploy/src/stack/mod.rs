@@ -10,6 +10,7 @@ mod history;
 mod images;
 mod list;
 mod load;
+mod migration;
 mod outcome;
 mod protect;
 mod rebuilt;
@@ -25,6 +26,8 @@ mod trial;
 mod versions;
 mod warnings;
 mod write;
+
+pub use migration::{Copies, FileChoice, FirstDeploy, MigrationFlags, Rehearsed};
 
 use api_types::Filters;
 use clap::{Args, Subcommand, ValueEnum};
@@ -177,6 +180,8 @@ pub struct DeployArgs {
     /// With --dry-run: print the plan as 'json'
     #[arg(long, value_name = "FORMAT", requires = "dry_run", value_parser = ["json"])]
     format: Option<String>,
+    #[arg(skip)]
+    rehearsal: migration::Rehearsal,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]

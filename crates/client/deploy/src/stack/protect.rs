@@ -30,7 +30,7 @@ pub(super) struct Flags {
     /// Upload the files that services bind, make their directories volumes, and give all volumes standbys and backups.
     /// The stack remembers it. MODE is 'true', 'sync' (lose no write), 'rounds' (copy each minute) or 'false'
     #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = Mode::parse)]
-    protect: Option<Mode>,
+    pub(super) protect: Option<Mode>,
     /// With --protect: let the services run on several hosts, for a stack that is too large for one. The stack remembers
     /// it; '--spread=false' gathers them
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
@@ -227,6 +227,7 @@ pub(super) async fn apply(
         for spec in unbuilt {
             facts.images.entry(spec.name.clone()).or_default();
         }
+        args.rehearsal.assume(&mut facts, stack);
     }
     let routes = protect::route(stack, project, &options.https, &facts).map_err(invalid)?;
     let (mut report, mut found) = (Report::default(), Vec::new());

@@ -14,6 +14,8 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 
 /// The chunks on their way, which let both connections work at once.
 const QUEUED_CHUNKS: usize = 8;
+/// The bytes that another thread takes at a time: enough to amortize the switch.
+const BUFFER_BYTES: usize = 256 << 10;
 /// How often a terminal's line is redrawn.
 const REDRAW_EVERY: Duration = Duration::from_millis(200);
 /// How often a log gets a line.
@@ -24,6 +26,64 @@ const SIZE_DIGITS: usize = 3;
 const ERASE_LINE: &str = "\r\x1b[K";
 
 pub(crate) type Reader = Box<dyn AsyncRead + Send + Unpin>;
+
+/// The reader ends only after `None` was sent. If the sender is dropped before, it fails.
+fn pipe() -> (mpsc::Sender<Option<Bytes>>, Reader) {
+    let (sender, receiver) = mpsc::channel::<Option<Bytes>>(QUEUED_CHUNKS);
+    let chunks = futures_util::stream::try_unfold(receiver, |mut receiver| async move {
+        let chunk = receiver.recv().await.ok_or(io::ErrorKind::UnexpectedEof)?;
+        Ok::<_, io::Error>(chunk.map(|chunk| (chunk, receiver)))
+    });
+    let chunks = Box::pin(futures_util::StreamExt::fuse(chunks));
+    (sender, Box::new(StreamReader::new(chunks)))
+}
+
+/// The sending end of a pipe, for a thread that may block.
+pub(crate) struct PipeWriter(mpsc::Sender<Option<Bytes>>);
+
+impl io::Write for PipeWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Some(Bytes::copy_from_slice(bytes)));
+        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// An archive for a thread that may block.
+pub(crate) type BlockingReader = io::BufReader<SyncIoBridge<Reader>>;
+
+/// Reads an archive on another thread.
+pub(crate) async fn blocking<T: Send + 'static>(
+    archive: Reader,
+    read: impl FnOnce(BlockingReader) -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    let reader = io::BufReader::with_capacity(BUFFER_BYTES, SyncIoBridge::new(archive));
+    let done = isolation::plain::spawn_blocking(|| read(reader)).await;
+    done.unwrap_or_else(|error| Err(error.into()))
+}
+
+/// Returns what `convert` makes of an archive, and the work of doing so. The result ends only if that succeeds.
+pub(crate) fn converted(
+    archive: Reader,
+    convert: impl FnOnce(BlockingReader, &mut io::BufWriter<PipeWriter>) -> io::Result<()>
+    + Send
+    + 'static,
+) -> (Reader, impl Future<Output = io::Result<()>>) {
+    let (sender, reader) = pipe();
+    let work = blocking(archive, move |from| {
+        let mut to = io::BufWriter::with_capacity(BUFFER_BYTES, PipeWriter(sender.clone()));
+        convert(from, &mut to)?;
+        io::Write::flush(&mut to)?;
+        // A consumer that has left reports why itself.
+        let _ = sender.blocking_send(None);
+        Ok(())
+    });
+    (reader, work)
+}
 
 /// One archive on its way.
 pub(crate) struct Relay<'a> {
@@ -41,14 +101,7 @@ impl Relay<'_> {
         consume: impl AsyncFnOnce(Reader) -> Result<T>,
         confirm: impl Future<Output = Result<()>>,
     ) -> Result<(T, String)> {
-        let (sender, receiver) = mpsc::channel::<Option<Bytes>>(QUEUED_CHUNKS);
-        let chunks = futures_util::stream::try_unfold(receiver, |mut receiver| async move {
-            let chunk = receiver.recv().await.ok_or(io::ErrorKind::UnexpectedEof)?;
-            Ok::<_, io::Error>(chunk.map(|chunk| (chunk, receiver)))
-        });
-        let reader: Reader = Box::new(StreamReader::new(Box::pin(futures_util::StreamExt::fuse(
-            chunks,
-        ))));
+        let (sender, reader) = pipe();
         let pump = async {
             let size = self.pump(&sender).await?;
             confirm.await?;
@@ -96,9 +149,7 @@ pub(crate) async fn collect(mut response: Download) -> Result<Vec<u8>> {
 }
 
 pub(crate) async fn hash(archive: Reader) -> Result<Contents> {
-    let reader = SyncIoBridge::new(archive);
-    let contents = isolation::plain::spawn_blocking(|| Contents::of(reader)).await;
-    let contents = contents.unwrap_or_else(|error| Err(error.into()));
+    let contents = blocking(archive, Contents::of).await;
     contents.map_err(Error::file("cannot compare its files"))
 }
 

@@ -1,28 +1,22 @@
 //! Estimates the pause of a project, by reading its data and by an import that is never completed.
 
-use super::layout::Data;
 use super::verdict::Verdict;
 use super::{Run, Step, duration, size};
-use crate::copy::stream::{Reader, Relay, collect};
+use crate::copy::stream::collect;
 use api_types::swarm::Node;
 use bytes::Bytes;
 use client::{Error, Result, escape};
 use futures_util::stream;
-use ring::digest::{Context, SHA256};
-use std::future::ready;
 use std::io;
 use std::time::{Duration, Instant};
-use tokio::io::AsyncReadExt;
 use tokio::sync::oneshot;
 use tokio_util::io::StreamReader;
 
-/// The longest that one volume is read. Docker tells the size of a directory in no other way.
-const MAX_READ: Duration = Duration::from_secs(120);
 /// The longest trial of an upload: enough to fill the buffers on a slow line many times.
 const MAX_TRIAL: Duration = Duration::from_secs(5);
 /// The most bytes of that trial, which the node stores for a moment.
 const MAX_TRIAL_BYTES: u64 = 128 << 20;
-/// The bytes that are read or sent at a time.
+/// The bytes that are sent at a time.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// One reading of a volume.
@@ -52,7 +46,7 @@ impl Run<'_> {
                 self.session.console.line(format!("{object}: unchanged"))?;
                 continue;
             }
-            let reading = self.read_through(data).await?;
+            let reading = self.seen[&data.name].reading;
             let more = if reading.is_complete {
                 ""
             } else {
@@ -78,35 +72,6 @@ impl Run<'_> {
         Ok(format!(
             "Nothing was changed, and nothing prevents the migration.\nThe copy would take {pause}. The pause also includes the project's stop and the stack's start."
         ))
-    }
-
-    async fn read_through(&mut self, data: &Data) -> Result<Reading> {
-        let began = Instant::now();
-        let relay = Relay {
-            console: &mut self.session.console,
-            title: format!("volume {}: measuring", data.name),
-            from: self.old.archive(&data.origin, ".").await?,
-        };
-        let count = async |mut reader: Reader| {
-            let (mut bytes, mut chunk) = (0, vec![0; CHUNK_BYTES]);
-            // A copy hashes what it reads. Files that are being written may not form a valid archive, so this parses none.
-            let mut hash = Context::new(&SHA256);
-            loop {
-                let length = reader.read(&mut chunk).await;
-                let length = length.map_err(Error::file("cannot read its files"))?;
-                hash.update(&chunk[..length]);
-                bytes += length as u64;
-                let (took, is_complete) = (began.elapsed(), length == 0);
-                if is_complete || took > MAX_READ {
-                    return Ok(Reading {
-                        bytes,
-                        took,
-                        is_complete,
-                    });
-                }
-            }
-        };
-        Ok(relay.to(count, ready(Ok(()))).await?.0)
     }
 
     /// The bytes per second that a node imports from here. It discards the archive, which breaks off inside of its file.

@@ -1,10 +1,11 @@
 //! Reads the project's Compose files on its host, and names the files that a checkout may lack.
 
-use super::layout::{Bind, Data, Origin, Project, is_within, relative};
+use super::layout::{Bind, Data, Origin, Project, is_up, is_within, relative, service_of};
 use super::old::Old;
 use crate::report::{Level, Report};
 use api_types::StringMap;
 use compose::containers::labels;
+use deploy::stack::FileChoice;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -14,6 +15,14 @@ const MAX_ARCHIVE_BYTES: usize = 1 << 20;
 /// The most files that are asked for. Each needs a request, and another run of the loader.
 const MAX_FILES: usize = 64;
 
+/// The files that a deploy finds unasked.
+pub(super) const USUAL_NAMES: [&str; 4] = [
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yaml",
+    "docker-compose.yml",
+];
+
 /// What the project's files tell.
 #[derive(Default)]
 pub(super) struct Written {
@@ -21,6 +30,8 @@ pub(super) struct Written {
     pub(super) sources: Option<StringMap>,
     /// The files of variables, such as `.env`.
     variables: BTreeSet<String>,
+    /// The profiles that the project was started with.
+    pub(super) profiles: Vec<String>,
 }
 
 /// The files that were fetched so far, and the first one that the loader has missed.
@@ -40,28 +51,54 @@ impl compose::Files for Fetched {
 fn listed(project: &Project, label: &str) -> Vec<String> {
     let newest = project.containers.iter().max_by_key(|it| it.created);
     let text = newest.map_or("", |it| labels::get(&it.labels, label));
-    let paths = text.split_terminator(',');
-    Vec::from_iter(paths.map(|it| notation::path::absolute(&project.directory, it)))
+    // Commas separate the paths, but the project's directory may have some too.
+    let text = text.replace(&project.directory, &project.directory.replace(',', "\0"));
+    let paths = text.split_terminator(',').map(|it| it.replace('\0', ","));
+    Vec::from_iter(paths.map(|it| notation::path::absolute(&project.directory, &it)))
 }
 
-/// The flags with which a deploy reads the files that Compose has read, each before a space. Unasked, it reads one
-/// file with a usual name, and `.env`.
-pub(super) fn deploy_flags(project: &Project) -> String {
-    let flags = |flag: &str, label: &str, is_usual: &dyn Fn(&str) -> bool| {
+/// The files that Compose has read, unless a deploy reads them unasked: one file with a usual name, and `.env`.
+pub(super) fn started_with(project: &Project) -> FileChoice {
+    let unusual = |label: &str, usual: &[&str]| {
         let paths = listed(project, label).into_iter();
-        match &Vec::from_iter(paths.map(|it| relative(&project.directory, &it)))[..] {
-            [only] if is_usual(only) => String::new(),
-            all => String::from_iter(all.iter().map(|it| format!("{flag} {} ", quoted(it)))),
+        match Vec::from_iter(paths.map(|it| relative(&project.directory, &it))) {
+            all if all.len() == 1 && (all[0] == "-" || usual.contains(&&*all[0])) => Vec::new(),
+            all => all,
         }
     };
-    let is_usual = |name: &str| {
-        matches!(
-            name.trim_start_matches("docker-"),
-            "compose.yaml" | "compose.yml" | "-"
-        )
+    FileChoice {
+        files: unusual(labels::FILES, &USUAL_NAMES),
+        env_files: unusual(labels::ENV_FILES, &[".env"]),
+        profiles: Vec::new(),
+    }
+}
+
+/// The flags of a deploy for these files, each before a space.
+pub(super) fn deploy_flags(choice: &FileChoice) -> String {
+    let all = [
+        ("-c", &choice.files),
+        ("--env-file", &choice.env_files),
+        ("--profile", &choice.profiles),
+    ];
+    let each = |(flag, values): (&'static str, &Vec<String>)| {
+        String::from_iter(values.iter().map(|it| format!("{flag} {} ", quoted(it))))
     };
-    flags("-c", labels::FILES, &is_usual)
-        + &flags("--env-file", labels::ENV_FILES, &|it| it == ".env")
+    all.map(each).concat()
+}
+
+/// A profile of each service that runs and has some. No label names them.
+fn profiles(project: &Project, files: &compose::Project) -> Vec<String> {
+    let is_stopped = !project.containers.iter().any(is_up);
+    let running = (project.containers.iter()).filter(|it| is_stopped || is_up(it));
+    let first = |it| {
+        files
+            .services
+            .get(service_of(it))?
+            .profiles
+            .first()
+            .cloned()
+    };
+    Vec::from_iter(BTreeSet::from_iter(running.filter_map(first)))
 }
 
 /// Without the files, as for a project of Portainer, the same data is copied, and the user gets more lines to write.
@@ -103,26 +140,21 @@ pub(super) async fn read(old: &Old) -> Written {
         .map(|it| it.0)
         .filter(|it| !options.files.contains(it));
     Written {
+        profiles: (loaded.as_ref()).map_or(Vec::new(), |it| profiles(project, &it.project)),
         sources: loaded.ok().map(|it| project.as_written(&it.project)),
         variables: others.chain(options.env_files.clone()).collect(),
     }
 }
 
 async fn fetch(old: &Old, origin: &Origin, path: &str) -> Option<Vec<u8>> {
-    let (mut download, mut tar) = (old.archive(origin, path).await.ok()?, Vec::new());
-    while let Some(bytes) = download.next().await.ok()? {
-        tar.extend_from_slice(&bytes);
-        if tar.len() > MAX_ARCHIVE_BYTES {
-            return None;
-        }
-    }
+    let tar = old.small_archive(origin, path, MAX_ARCHIVE_BYTES).await?;
     let (mut archive, mut content) = (tar::Archive::new(&tar[..]), Vec::new());
     let mut entry = archive.entries().ok()?.next()?.ok()?;
     entry.read_to_end(&mut content).ok()?;
     Some(content)
 }
 
-fn quoted(word: &str) -> String {
+pub(super) fn quoted(word: &str) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./@:".contains(it);
     match word.chars().all(is_plain) {
         true => word.to_owned(),

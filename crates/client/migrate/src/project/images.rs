@@ -1,17 +1,28 @@
 //! Copies the images that no registry has, and names the tags that now mean other images.
 
 use super::Run;
-use super::layout::service_of;
+use super::layout::image_name;
 use crate::copy::images::{inspect, load};
 use crate::decide::images::is_same;
 use crate::report::Level;
-use api_types::image::{DistributionInspect, Image};
+use api_types::image::{Declared, DistributionInspect, Image};
 use client::{Error, Result, escape};
 use console::reference::Reference;
 use std::collections::BTreeMap;
 
 /// An image, and its name in a deploy.
 pub(super) struct Wanted(Reference, Image);
+
+impl Wanted {
+    pub(super) fn declared(&self) -> (String, Declared) {
+        let config = self.1.config.clone().unwrap_or_default();
+        let declared = Declared {
+            volumes: config.volumes.into_keys().collect(),
+            ports: config.exposed_ports.into_keys().collect(),
+        };
+        (self.0.to_string(), declared)
+    }
+}
 
 impl Run<'_> {
     /// The images that are to be copied.
@@ -21,14 +32,8 @@ impl Run<'_> {
         // If containers have different images under one name, the newest counts.
         containers.sort_by_key(|it| it.created);
         for container in containers {
-            let (project, service) = (&old.project.name, service_of(container));
-            // A list shows the ID in place of a tag that has moved.
             let details = old.inspect(&container.id, false).await?;
-            let mut name = details.and_then(|it| it.config).unwrap_or_default().image;
-            // The first version of Compose named what it built with an underscore.
-            if name == format!("{project}_{service}").to_lowercase() {
-                name = format!("{project}-{service}").to_lowercase();
-            }
+            let name = image_name(&old.project.name, container, &details.unwrap_or_default());
             used.insert(name, &container.image_id);
         }
         let mut wanted = Vec::new();

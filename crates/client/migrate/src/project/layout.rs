@@ -2,7 +2,7 @@
 
 use crate::decide::volumes::{is_anonymous, is_on_disk};
 use crate::report::{Level, Report};
-use api_types::container::Summary;
+use api_types::container::{Container, Summary};
 use api_types::volume::Volume;
 use api_types::{StringMap, Timestamp};
 use compose::containers::labels;
@@ -66,6 +66,18 @@ pub(super) fn name_of(container: &Summary) -> &str {
     let names = container.names.iter().map(|it| it.trim_start_matches('/'));
     // The others are those of links.
     (names.min_by_key(|it| it.contains('/'))).unwrap_or(&container.id)
+}
+
+/// The name of a container's image in a deploy. A list shows the ID in place of a tag that has moved.
+pub(super) fn image_name(project: &str, container: &Summary, details: &Container) -> String {
+    let (service, config) = (service_of(container), details.config.as_ref());
+    match config.map_or("", |it| &it.image) {
+        // The first version of Compose named what it built with an underscore.
+        name if name == format!("{project}_{service}").to_lowercase() => {
+            format!("{project}-{service}").to_lowercase()
+        }
+        name => name.to_owned(),
+    }
 }
 
 pub(super) fn is_up(container: &Summary) -> bool {

@@ -1,20 +1,28 @@
-//! Takes a Compose project from one host: its images and its data. The Compose file remains the spec, so this creates no
-//! service.
+//! Takes a Compose project from one host: its images and its data. The Compose file remains the spec, so services come only
+//! from a deploy of its checkout.
 //!
-//! All that can refuse is decided before the project stops. A run that fails after that starts it again. A volume is
-//! replaced only if nothing has written to it since an earlier run, or if the user names it, and never while a service has it.
+//! All that can refuse is decided before the project stops. A copy that fails starts it again. A volume is replaced only if
+//! nothing has written to it since an earlier run, or if the user names it, and never while a service has it.
 
+mod access;
+mod compare;
 mod estimate;
 mod files;
+mod holes;
 mod images;
 mod layout;
 mod old;
 mod plan;
+mod progress;
+mod pull;
+mod rehearse;
 mod survey;
 #[cfg(test)]
 mod tests;
 mod transfer;
 mod verdict;
+mod watch;
+mod witness;
 
 pub(crate) use old::Old;
 
@@ -25,10 +33,14 @@ use api_types::swarm::Node;
 use client::{Error, Result};
 use compose::stack::NAMESPACE;
 use console::session::Session;
+use deploy::stack::{FileChoice, FirstDeploy};
 use layout::{Data, Origin};
 use notation::units::{human_duration, human_size};
 use old::Starts;
+use std::collections::BTreeMap;
+use std::task::Poll;
 use std::time::{Duration, Instant};
+use tokio::signal::unix::{SignalKind, signal};
 use verdict::Verdict;
 
 /// The significant digits of a size.
@@ -41,6 +53,50 @@ struct Run<'a> {
     old: &'a Old,
     target: &'a Target,
     report: Report,
+    /// The files that the project was started with.
+    started: FileChoice,
+    is_rehearsed: bool,
+    /// By the names of the volumes.
+    seen: BTreeMap<String, witness::Seen>,
+    phase: Phase,
+}
+
+/// How far a run is, which decides what an interruption does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The project is as it was.
+    Preparing,
+    /// It may be stopped, and no task of the stack runs.
+    Copying,
+    /// The stack may have visitors.
+    Deploying,
+    /// The stack is being stopped.
+    Returning,
+}
+
+/// With the exit code of shells after SIGINT.
+fn interrupted() -> Error {
+    Error::Exit(130)
+}
+
+/// Ends with Ctrl-C, a closed terminal or SIGTERM.
+async fn interruption() -> Error {
+    let kinds = [
+        SignalKind::interrupt(),
+        SignalKind::hangup(),
+        SignalKind::terminate(),
+    ];
+    let mut signals = Vec::from_iter(kinds.into_iter().flat_map(signal));
+    std::future::poll_fn(|context| {
+        match signals
+            .iter_mut()
+            .any(|it| it.poll_recv(context).is_ready())
+        {
+            true => Poll::Ready(interrupted()),
+            false => Poll::Pending,
+        }
+    })
+    .await
 }
 
 /// A volume, its node, and what becomes of it there.
@@ -48,10 +104,15 @@ type Step<'a> = (&'a Data, &'a Node, Verdict);
 
 pub(crate) async fn run(session: &mut Session, args: &MigrateArgs, old: &Old) -> Result<()> {
     let name = &old.project.name;
-    if args.start || args.secrets.is_some() || args.secrets_from_tasks || args.with_registry_auth {
+    if args.start || args.secrets.is_some() || args.secrets_from_tasks {
         return Err(Error::usage(format!(
-            "{name} is a Compose project, whose services come from its file: omit --start, --secrets, --secrets-from-tasks and --with-registry-auth"
+            "{name} is a Compose project, whose services come from its file: omit --start, --secrets and --secrets-from-tasks"
         )));
+    }
+    if args.with_registry_auth && !args.deploy && !args.check {
+        return Err(Error::usage(
+            "for a Compose project, --with-registry-auth needs --deploy",
+        ));
     }
     let mut run = Run {
         target: &crate::survey::target(&session.client).await?,
@@ -59,8 +120,24 @@ pub(crate) async fn run(session: &mut Session, args: &MigrateArgs, old: &Old) ->
         args,
         old,
         report: Report::default(),
+        started: files::started_with(&old.project),
+        is_rehearsed: false,
+        seen: BTreeMap::new(),
+        phase: Phase::Preparing,
     };
-    let done = run.all().await;
+    let deploys = args.deploy && !args.check;
+    let done = tokio::select! {
+        biased;
+        error = interruption(), if deploys => Err(error),
+        done = run.all() => done,
+    };
+    if let Err(Error::Exit(_)) = done {
+        run.leave().await;
+    }
+    if deploys && run.phase == Phase::Preparing {
+        // The next run removes what is left.
+        let _ = run.remove_pulls().await;
+    }
     if let Err(error) = old.unmount_all().await {
         let text = format!("the next run removes the containers that served to read it: {error}");
         (run.report).add(Level::Note, &format!("project {name}"), text);
@@ -105,6 +182,10 @@ impl<'a> Run<'a> {
         let mut stacks = target.services.iter().map(|it| &it.spec.labels);
         if stacks.any(|it| it.get(NAMESPACE) == Some(name)) {
             self.compare_with_stack(&data).await?;
+            if self.args.deploy && !self.args.check && self.report.count(Level::Error) == 0 {
+                self.report = Report::default();
+                return self.watch(None).await;
+            }
             return Ok(format!(
                 "Nothing was changed: stack {name} is deployed, and has got all data of the project on {host}."
             ));
@@ -118,6 +199,10 @@ impl<'a> Run<'a> {
             false => None,
         };
         let steps = self.plan(&data, default, is_stopped).await?;
+        let deploy = self.rehearse((&data, &steps), &images).await?;
+        if self.report.count(Level::Error) == 0 {
+            self.read_ahead(&steps).await?;
+        }
         if self.report.count(Level::Error) > 0 {
             return Ok(String::new());
         }
@@ -127,6 +212,12 @@ impl<'a> Run<'a> {
         if self.args.check {
             return self.estimate(&steps).await;
         }
+        if let Some((_, rehearsed)) = &deploy {
+            FirstDeploy::build(self.session, rehearsed).await?;
+            self.pull(&rehearsed.services, &steps).await?;
+            let report = std::mem::take(&mut self.report);
+            self.session.console.line(report.text())?;
+        }
         let (began, running) = (Instant::now(), old.running().join(" "));
         if !is_stopped {
             self.session.console.line(format!(
@@ -134,18 +225,18 @@ impl<'a> Run<'a> {
                 old.program()
             ))?;
         }
+        self.phase = Phase::Copying;
         for container in &revived {
             old.daemon.stay_stopped(container).await?;
         }
         if let Err(error) = self.switch(&copied, &steps, starts).await {
-            let state = match old.start().await {
-                Ok(()) if is_stopped => String::new(),
-                Ok(()) => format!(" The project was started again on {host}."),
-                Err(error) => format!(" The project could not be started again: {error}."),
-            };
+            let state = self.start_again().await;
             return Err(Error::Failed(format!(
                 "{error}.{state} The copy is incomplete: repeat the command before you deploy"
             )));
+        }
+        if let Some((deploy, _)) = &deploy {
+            return self.deploy(deploy, &steps, began).await;
         }
         let first = match self
             .own_node()
@@ -157,8 +248,34 @@ impl<'a> Run<'a> {
         Ok(format!(
             "The data is here after {}, and the project is stopped on {host}. In its checkout, run {first}'starling stack deploy --protect {}'.",
             duration(began.elapsed()),
-            files::deploy_flags(&old.project) + name
+            files::deploy_flags(&self.started) + name
         ))
+    }
+
+    /// Undoes the stop. Returns a sentence about the result, after a space.
+    async fn start_again(&self) -> String {
+        let (old, host) = (self.old, &self.old.info.name);
+        match old.start().await {
+            Ok(()) if old.running().is_empty() => String::new(),
+            Ok(()) => format!(" The project was started again on {host}."),
+            Err(error) => format!(" The project could not be started again: {error}."),
+        }
+    }
+
+    /// Ends an interrupted run so that the project or the stack serves, and says which.
+    async fn leave(&mut self) {
+        let text = match self.phase {
+            Phase::Preparing => " The project was not stopped.".to_owned(),
+            Phase::Copying => {
+                // A start does nothing to a container that is still stopping.
+                let _ = self.old.containers().await;
+                let _ = self.old.stop().await;
+                self.start_again().await
+            }
+            Phase::Deploying => format!(" {}.", self.way_on()),
+            Phase::Returning => format!(" {}", self.way_back()),
+        };
+        self.session.console.line_err(format!("Interrupted.{text}"));
     }
 
     /// The old host, if it is a node of this swarm.
@@ -188,7 +305,7 @@ impl<'a> Run<'a> {
             let object = format!("volume {} on {}", data.name, node.description.hostname);
             let action = match verdict {
                 Verdict::Unchanged(checksum) => {
-                    self.record(&data.name, checksum.clone()).await?;
+                    self.record_copy(data, checksum.clone()).await?;
                     "unchanged".to_owned()
                 }
                 verdict => {

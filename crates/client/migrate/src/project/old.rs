@@ -3,6 +3,7 @@
 //! Files are read through a container of their own, which is never started. One of the project would show other mounts
 //! inside of a directory, in place of its files.
 
+use super::access::{PS_ARGS, User};
 use super::layout::{Bind, Data, Origin, Project, is_up, name_of};
 use crate::docker::Docker;
 use crate::{MigrateArgs, survey};
@@ -13,7 +14,7 @@ use client::{Download, Error, Host, Result, escape};
 use compose::containers::labels;
 use compose::stack::NAMESPACE;
 use console::program::OUR_PLATFORM;
-use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 use serde_json::json;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const READER: &str = "starling.migrate.reader";
 /// The bits of Go's `FileMode` that give the kind of a file. None is set for a regular one.
 const KIND_BITS: u32 = 0x8f28_0000;
+
+/// The containers that are stopped at a time. Each takes a session, of which sshd allows a connection ten.
+const MAX_STOPS: usize = 8;
 
 /// A daemon that has the project.
 pub(crate) struct Old {
@@ -124,10 +128,32 @@ impl Old {
         self.daemon.find_with(&path, &query).await
     }
 
+    /// Whether the daemon has a route for its files, and needs no container.
+    pub(super) fn is_exported(&self, origin: &Origin) -> bool {
+        self.daemon.is_starling && matches!(origin, Origin::Volume(_))
+    }
+
+    /// Whether the IDs in containers differ from those of the host.
+    pub(super) fn remaps_users(&self) -> bool {
+        self.info
+            .security_options
+            .iter()
+            .any(|it| it == "name=userns")
+    }
+
+    /// The users of a container's processes. It is empty if the host cannot tell, as without `ps`.
+    pub(super) async fn users(&self, container: &Summary) -> BTreeSet<User> {
+        if !is_up(container) || self.remaps_users() {
+            return BTreeSet::new();
+        }
+        let path = format!("/containers/{}/top", escape(&container.id));
+        let top = self.daemon.get(&path, &[("ps_args", PS_ARGS)]).await;
+        User::all_of(&top.unwrap_or_default())
+    }
+
     /// Makes these origins readable.
     pub(super) async fn mount(&self, origins: BTreeSet<Origin>) -> Result<()> {
-        let is_exported = |it: &Origin| self.daemon.is_starling && matches!(it, Origin::Volume(_));
-        let origins = origins.into_iter().filter(|it| !is_exported(it));
+        let origins = origins.into_iter().filter(|it| !self.is_exported(it));
         let at = |(index, origin)| (origin, format!("/starling-migrate/{index}"));
         let origins = Vec::from_iter(origins.enumerate().map(at));
         if origins.is_empty() {
@@ -208,7 +234,33 @@ impl Old {
         }
         let (route, at) = self.route(origin);
         let path = format!("{at}/{below}");
-        self.daemon.download(&route, &[("path", &path)]).await
+        let query = [("path", path.trim_end_matches('/'))];
+        self.daemon.download(&route, &query).await
+    }
+
+    /// All of such an archive, unless it cannot be read or exceeds `limit` bytes.
+    pub(super) async fn small_archive(
+        &self,
+        origin: &Origin,
+        below: &str,
+        limit: usize,
+    ) -> Option<Vec<u8>> {
+        self.mounted.borrow().get(origin)?;
+        let (mut download, mut tar) = (self.archive(origin, below).await.ok()?, Vec::new());
+        while let Some(bytes) = download.next().await.ok()? {
+            tar.extend_from_slice(&bytes);
+            if tar.len() > limit {
+                return None;
+            }
+        }
+        Some(tar)
+    }
+
+    /// Whether the daemon can look a name up in a directory below an origin.
+    pub(super) async fn can_look_into(&self, origin: &Origin, directory: &str) -> Result<bool> {
+        let (route, at) = self.route(origin);
+        let path = format!("{at}/{directory}/.starling-migrate");
+        self.daemon.can_look_up(&route, &path).await
     }
 
     /// The names of the containers that ran when the command began, in the order in which they start.
@@ -220,8 +272,8 @@ impl Old {
     pub(super) async fn stop(&self) -> Result<()> {
         for group in self.project.in_stop_order() {
             let running = group.iter().filter(|it| is_up(it));
-            let stopped =
-                join_all(running.map(|it| self.daemon.start_or_stop(&it.id, "stop"))).await;
+            let stops = stream::iter(running.map(|it| self.daemon.start_or_stop(&it.id, "stop")));
+            let stopped: Vec<_> = stops.buffer_unordered(MAX_STOPS).collect().await;
             stopped.into_iter().collect::<Result<()>>()?;
         }
         Ok(())
@@ -229,11 +281,19 @@ impl Old {
 
     /// Undoes [`Old::stop`].
     pub(super) async fn start(&self) -> Result<()> {
+        // Ctrl-C also ends `ssh`, and only a read is repeated on a new connection.
+        let _ = self.containers().await;
         let mut outcome = Ok(());
         for name in self.running() {
             outcome = outcome.and(self.daemon.start_or_stop(name, "start").await);
         }
-        outcome
+        outcome?;
+        let now = self.containers().await?;
+        let runs = |name: &&str| now.iter().any(|it| is_up(it) && name_of(it) == *name);
+        match self.running().into_iter().find(|it| !runs(it)) {
+            Some(name) => Err(Error::Failed(format!("container {name} has ended again"))),
+            None => Ok(()),
+        }
     }
 
     /// Fails if a container runs that can write to the data.

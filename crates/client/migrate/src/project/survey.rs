@@ -2,7 +2,7 @@
 
 use super::layout::{Data, Origin, is_up, is_within, name_of, service_of};
 use super::{Run, files, size};
-use crate::report::Level;
+use crate::report::{Level, Report};
 use api_types::container::{Container, Summary};
 use api_types::volume::VolumeList;
 use client::{Error, Result};
@@ -30,6 +30,15 @@ pub(super) fn bound_by_default<'a>(
     bound.map(|it| (it.private_port, it.ip.as_str())).collect()
 }
 
+/// Docker's archive has the host's IDs. Its API does not tell the map, whereas a container sees the right ones.
+pub(super) fn refuse_remapped(data: &Data, report: &mut Report) {
+    let (name, Origin::Volume(source) | Origin::Path(source)) = (&data.name, &data.origin);
+    report.add(Level::Error, &format!("volume {name}"), format!(
+        "Docker uses userns-remap, so the copy would have the wrong owners. Stop the project, pipe the output of 'docker run --rm -v {}:/v:ro busybox tar -cC /v .' into 'starling volume import {name}', and pass --skip {name}",
+        files::quoted(source)
+    ));
+}
+
 impl Run<'_> {
     pub(super) async fn survey(&mut self) -> Result<Vec<Data>> {
         let (old, args, report) = (self.old, self.args, &mut self.report);
@@ -51,6 +60,7 @@ impl Run<'_> {
             old.examine(bind).await?;
         }
         let written = files::read(old).await;
+        self.started.profiles.clone_from(&written.profiles);
         data.extend((old.project).directories(&binds, written.sources.as_ref(), report));
         files::name_the_rest(old, &written, &binds, &data, report);
         // Only now do directories have their names.
@@ -71,6 +81,9 @@ impl Run<'_> {
                 )));
             }
             report.add(Level::Note, name, "it is not copied, because of --skip");
+        }
+        if old.remaps_users() && !old.daemon.is_starling {
+            data.iter().for_each(|it| refuse_remapped(it, report));
         }
         let is_known = |name: &&String| data.iter().any(|it| it.name == **name);
         if let Some(name) = args.overwrite.iter().find(|it| !is_known(it)) {

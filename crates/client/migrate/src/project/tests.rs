@@ -357,7 +357,8 @@ fn the_printed_deploy_reads_the_files_that_compose_has_read() {
     ] {
         let mut web = container("web", &[]);
         web.labels.insert(labels::FILES.into(), files.into());
-        assert_eq!(super::files::deploy_flags(&shop([web])), flags);
+        let started = super::files::started_with(&shop([web]));
+        assert_eq!(super::files::deploy_flags(&started), flags);
     }
 }
 

@@ -4,11 +4,13 @@
 //! its copy is verified, and without it that run replaces nothing.
 
 use super::Run;
-use super::layout::{Data, service_of};
+use super::holes;
+use super::layout::{Data, Origin, service_of};
 use super::old::Starts;
-use crate::copy::stream::{Reader, Relay, collect, contents, hash};
+use crate::copy::stream::{Reader, Relay, collect, contents, converted, hash};
 use crate::decide::archive::Contents;
 use crate::report::Level;
+use api_types::StringMap;
 use api_types::secret_or_config::{Config, ConfigSpec};
 use api_types::starling::VolumeImported;
 use api_types::swarm::Node;
@@ -25,6 +27,10 @@ use tokio_util::io::{ReaderStream, StreamReader};
 const CHUNK_BYTES: usize = 256 << 10;
 /// The chunks that wait for the checksum, which lets it work while others are sent.
 const QUEUED_CHUNKS: usize = 16;
+
+/// The start of the record's label that has the source of a volume on the old host, as `docker run -v` takes it. The
+/// manual's way back reads it.
+const SOURCE: &str = "from:";
 
 /// Returns two readers of the same bytes. The second ends when the first is dropped.
 fn duplicate(reader: Reader) -> (Reader, Reader) {
@@ -56,20 +62,24 @@ impl Run<'_> {
         record.spec.labels.get(volume).map(String::as_str)
     }
 
-    pub(super) async fn record(&self, volume: &str, checksum: String) -> Result<()> {
+    pub(super) async fn record_copy(&self, data: &Data, checksum: String) -> Result<()> {
+        let (Origin::Volume(source) | Origin::Path(source)) = data.origin.clone();
+        let (volume, key) = (data.name.clone(), format!("{SOURCE}{}", data.name));
+        self.record([(volume, checksum), (key, source)].into())
+            .await
+    }
+
+    async fn record(&self, mut labels: StringMap) -> Result<()> {
         let (client, name) = (&self.session.client, self.record_name());
         let path = format!("/configs/{}", escape(&name));
         match client.get::<Config>(&path, &[]).await {
             Err(error) if error.is_not_found() => {
-                let text = "Its labels are the checksums of the volumes that were migrated, and the host names of their containers.\n";
+                let text = "Its labels are the checksums and the sources of the volumes that were migrated, and the host names of their containers.\n";
+                // The stack's deployers need the host names.
+                labels.insert("starling.shared-with".into(), self.old.project.name.clone());
                 let spec = ConfigSpec {
                     name,
-                    // The stack's deployers need the host names.
-                    labels: [
-                        (volume.to_owned(), checksum),
-                        ("starling.shared-with".into(), self.old.project.name.clone()),
-                    ]
-                    .into(),
+                    labels,
                     data: BASE64_STANDARD.encode(text),
                     templating: None,
                 };
@@ -79,7 +89,7 @@ impl Run<'_> {
                 let Config {
                     mut spec, version, ..
                 } = config?;
-                spec.labels.insert(volume.to_owned(), checksum);
+                spec.labels.extend(labels);
                 let (path, version) = (format!("{path}/update"), version.index.to_string());
                 (client.post(&path, &[("version", &version)], Some(&spec))).await?;
             }
@@ -106,7 +116,7 @@ impl Run<'_> {
             if let Some(name) =
                 name.filter(|it| !it.is_empty() && self.copied(&key) != Some(it.as_str()))
             {
-                self.record(&key, name).await?;
+                self.record([(key, name)].into()).await?;
             }
         }
         Ok(())
@@ -142,6 +152,7 @@ impl Run<'_> {
         starts: &Starts,
     ) -> Result<String> {
         let (name, object) = (&data.name, format!("volume {}", data.name));
+        let holes = self.holes(data).await;
         let labels = data.labels.iter();
         let labels = Vec::from_iter(labels.map(|(key, value)| format!("{key}={value}")));
         let mut query = vec![("node", node.id.as_str())];
@@ -158,7 +169,20 @@ impl Run<'_> {
         };
         let send = async |reader: Reader| {
             let (sent, hashed) = duplicate(reader);
-            let upload = async { collect(client.upload(&path, &query, sent).await?).await };
+            let upload = async |tar| collect(client.upload(&path, &query, tar).await?).await;
+            let upload = async {
+                if holes.is_empty() {
+                    return upload(sent).await;
+                }
+                let (sent, work) =
+                    converted(sent, move |from, to| holes::restore(from, &holes, to));
+                match tokio::join!(upload(sent), work) {
+                    (_, Err(error)) if error.kind() != io::ErrorKind::BrokenPipe => {
+                        Err(Error::file("cannot keep the holes of its files")(error))
+                    }
+                    (answer, _) => answer,
+                }
+            };
             // If the import fails, its error is the cause of the other.
             let (answer, theirs) = tokio::join!(upload, hash(hashed));
             Ok((answer?, theirs?))
@@ -180,7 +204,10 @@ impl Run<'_> {
                 "its copy differs from the original at ./{path}; the next run needs --overwrite {name}"
             )));
         }
-        self.record(name, theirs.checksum()).await?;
+        let listed = self.confirm_all_listed(data, &theirs).await;
+        listed
+            .map_err(|it| Error::Failed(format!("{it}; the next run needs --overwrite {name}")))?;
+        self.record_copy(data, theirs.checksum()).await?;
         Ok(size)
     }
 }
