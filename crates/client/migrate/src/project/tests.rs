@@ -1,3 +1,6 @@
+mod archives;
+mod rehearsal;
+
 use super::estimate::{Reading, pause};
 use super::files::fetch_command;
 use super::layout::{Data, Origin, Project, name_of, relative};
@@ -360,6 +363,16 @@ fn the_printed_deploy_reads_the_files_that_compose_has_read() {
         let started = super::files::started_with(&shop([web]));
         assert_eq!(super::files::deploy_flags(&started), flags);
     }
+}
+
+#[test]
+fn a_comma_in_the_projects_directory_separates_no_files() {
+    let mut web = container("web", &[]);
+    (web.labels).insert(labels::FILES.into(), "/a,b/one.yml,/a,b/two.yml".into());
+    let mut project = shop([web]);
+    project.directory = "/a,b".into();
+    let started = super::files::started_with(&project);
+    assert_eq!(started.files, ["one.yml", "two.yml"]);
 }
 
 #[test]
