@@ -122,7 +122,10 @@ impl Docker {
     /// Also removes the volumes that its image has declared, but none that its request has named.
     pub(crate) async fn remove_container(&self, id: &str) -> Result<()> {
         let path = format!("/containers/{}", escape(id));
-        let removed = self.client.delete(&path, &[("v", "1")]).await;
+        let removed = self
+            .client
+            .delete(&path, &[("v", "1"), ("force", "1")])
+            .await;
         removed.map(drop).map_err(|error| self.failed(error))
     }
 
@@ -131,6 +134,23 @@ impl Docker {
         let path = format!("/containers/{}/{action}", escape(container));
         let done = self.client.post_action(&path, &[]).await;
         done.map_err(|error| self.failed(error))
+    }
+
+    /// Waits for a container's end. Returns its standard output if it has failed.
+    pub(crate) async fn output_of_failure(&self, container: &str) -> Result<Option<Vec<u8>>> {
+        let path = format!("/containers/{}", escape(container));
+        let output = async {
+            let wait = format!("{path}/wait");
+            let ended: serde_json::Value = self.client.post_json(&wait, &[], None::<&()>).await?;
+            if ended["StatusCode"] == 0 {
+                return Ok(None);
+            }
+            let logs = format!("{path}/logs");
+            let output = self.client.get_bytes(&logs, &[("stdout", "1")]).await?;
+            let frames = FrameDecoder::default().push(&output)?.into_iter();
+            Ok(Some(frames.flat_map(|frame| frame.bytes).collect()))
+        };
+        output.await.map_err(|error| self.failed(error))
     }
 
     /// Keeps a reboot from starting a stopped container.

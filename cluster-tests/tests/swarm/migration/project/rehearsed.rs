@@ -56,7 +56,7 @@ fn a_project_is_rehearsed_deployed_and_returned() -> Result<()> {
     let cluster = cluster.without_image().ask_registries().start()?;
     let (m1, old) = (cluster.host("m1"), cluster.host("w1"));
     let dockerd = dockerd(old, packages.as_ref())?;
-    let registry = registry(m1, REGISTRY, json!({}))?;
+    let registries = registries(&cluster)?;
     let init = format!("swarm init --advertise-addr {}", m1.address());
     m1.cli_words(&init, &[])?;
     let token = m1.cli_words("swarm join-token -q manager", &[])?;
@@ -85,8 +85,21 @@ fn a_project_is_rehearsed_deployed_and_returned() -> Result<()> {
     story.step("the move", || it.deploy(&guide, m1))?;
     guide.finish()?;
     story.step("the way back", || it.go_back())?;
-    drop((it, dockerd, registry));
+    drop((it, dockerd, registries));
     cluster.take_down()
+}
+
+/// Each manager has a registry of its own under one name, which alone has the database's image.
+fn registries(cluster: &Cluster) -> Result<Vec<Background>> {
+    fs::write(cluster.dir().join("rootfs.tar"), rootfs_tar()?)?;
+    let save = "starling import ../rootfs.tar $R/db:1; starling save -o ../db.tar $R/db:1";
+    sh(cluster.host("m1"), save)?;
+    let fill = |host| {
+        let own = registry(host, REGISTRY, json!({}))?;
+        let push = "starling load -i ../db.tar; starling push $R/db:1; starling rmi $R/db:1";
+        sh(host, push).map(|_| own)
+    };
+    cluster.managers().map(fill).collect()
 }
 
 /// Its login script prints, and Docker's usual socket is that of the test.
@@ -147,20 +160,18 @@ impl Move<'_> {
         eventually("dockerd answers", DEADLINE, || {
             Api::new(&socket(self.old)).get("/version")
         })?;
-        let (checkout, image) = (self.reader.dir(), self.old.dir().join("rootfs.tar"));
-        fs::write(&image, rootfs_tar()?)?;
+        let (checkout, image) = (self.reader.dir(), self.old.dir().join("../rootfs.tar"));
         fs::write(checkout.join("compose.yaml"), SHOP)?;
         fs::write(checkout.join("compose.override.yaml"), OVERRIDE)?;
         let (checkout, image) = (checkout.display(), image.display());
         self.reader.sh(&format!(
             "echo REGISTRY={REGISTRY} >.env; echo PORT=8000 >app.conf; chmod 600 app.conf
-            starling import {image} {REGISTRY}/db:1; starling push {REGISTRY}/db:1; starling rmi {REGISTRY}/db:1
             mkdir backups; echo the-passphrase-of-the-shop >passphrase; starling backup set $PWD/backups --passphrase-file passphrase"
         ))?;
         let _own = registry(self.old, REGISTRY, json!({}))?;
         self.docker(&format!(
             "(cd {checkout}; tar -c .env app.conf compose*) | tar -x; chown 33 app.conf
-            install -d -o 999 -g 999 -m 750 data data/empty; echo begin >data/sparse; truncate -s 9M data/sparse; echo end >>data/sparse
+            install -d -o 999 -g 999 -m 750 data data/empty; chmod 751 data; echo begin >data/sparse; truncate -s 9M data/sparse; echo end >>data/sparse
             docker import {image} $R/db:1; docker push -q $R/db:1; docker import -c 'VOLUME /cache' {image} shop-web
             MODE=live docker-compose up -d --no-build; docker exec shop-web-1 sh -c 'echo old | tee /uploads/first /cache/gone'"
         ))
@@ -213,6 +224,10 @@ impl Move<'_> {
             1,
             &["cannot list ./empty/private of", "nothing was changed"],
         )?;
+        self.docker(&unmount)?;
+        // Now it looks empty, as each closed directory does from Docker 24 on.
+        mount("chmod 744 a/private")?;
+        self.migrate("--check", 3, &["cannot list ./empty/private of"])?;
         self.docker(&unmount)?;
         mount("chmod 755 a/private; chown 999 a/private/key; chmod 600 a/private/key")?;
         self.migrate("--check", 3, &["cannot read ./empty/private/key of"])?;
@@ -303,7 +318,7 @@ impl Move<'_> {
             docker exec shop-web-1 sh -c 'cat /uploads/first; ls /cache'
             tar -xOf ../../docker/volumes/shop-replaced/_data/shop_uploads.*.tar ./first",
         )?;
-        ensure!(read == "saved\n999:750\nend\nnew\nmoved\nold", "{read}");
+        ensure!(read == "saved\n999:751\nend\nnew\nmoved\nold", "{read}");
         Ok(())
     }
 }

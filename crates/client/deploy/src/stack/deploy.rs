@@ -237,6 +237,8 @@ async fn prepare(
                 tried => whole = tried?,
             }
         }
+        // A new stack makes every loss worse.
+        whole.worse.take_if(|_| args.rehearsal.is_on());
         whole
             .warnings
             .iter()

@@ -72,6 +72,10 @@ pub(super) struct Rehearsal {
 }
 
 impl Rehearsal {
+    pub(super) fn is_on(&self) -> bool {
+        self.result.is_some()
+    }
+
     pub(super) fn images(&self) -> impl Iterator<Item = String> {
         self.copies.images.keys().cloned()
     }

@@ -24,6 +24,8 @@ const READER: &str = "starling.migrate.reader";
 /// The bits of Go's `FileMode` that give the kind of a file. None is set for a regular one.
 const KIND_BITS: u32 = 0x8f28_0000;
 
+/// The first major version of Docker whose archives have a directory that cannot be listed, as an empty one.
+const NAMES_DIRECTORIES_SINCE: u32 = 24;
 /// The containers that are stopped at a time. Each takes a session, of which sshd allows a connection ten.
 const MAX_STOPS: usize = 8;
 
@@ -159,23 +161,61 @@ impl Old {
         if origins.is_empty() {
             return Ok(());
         }
+        let request = self.reader(self.any_image().await?, &origins);
+        let id = self.daemon.create_container(&request).await?;
+        let mounted = origins.into_iter().map(|(it, at)| (it, (id.clone(), at)));
+        self.mounted.borrow_mut().extend(mounted);
+        Ok(())
+    }
+
+    /// The request for a container that has origins read-only at these paths.
+    fn reader(&self, image: &str, origins: &[(Origin, String)]) -> serde_json::Value {
         let mounts = origins.iter().map(|(origin, at)| match origin {
             Origin::Path(path) => json!({"Type": "bind", "Source": path, "Target": at, "ReadOnly": true}),
             Origin::Volume(name) => json!({
                 "Type": "volume", "Source": name, "Target": at, "ReadOnly": true, "VolumeOptions": {"NoCopy": true},
             }),
         });
-        let request = json!({
-            "Image": self.any_image().await?,
+        json!({
+            "Image": image,
             "Entrypoint": ["/starling-migrate/never-started"],
             // Without the second, it would inherit the project from an image that Compose has built.
             "Labels": {READER: self.reader_label(self.is_check), labels::PROJECT: ""},
             "HostConfig": {"NetworkMode": "none", "Mounts": Vec::from_iter(mounts)},
-        });
-        let id = self.daemon.create_container(&request).await?;
-        let mounted = origins.into_iter().map(|(it, at)| (it, (id.clone(), at)));
-        self.mounted.borrow_mut().extend(mounted);
-        Ok(())
+        })
+    }
+
+    /// Whether its archives lack even the name of a directory that root cannot list.
+    pub(super) fn hides_directories(&self) -> bool {
+        let major = self.info.server_version.split('.').next();
+        let major = major.and_then(|it| it.parse::<u32>().ok());
+        !self.daemon.is_starling && major.is_none_or(|it| it < NAMES_DIRECTORIES_SINCE)
+    }
+
+    /// Runs `find` on an origin, in the first of the project's images that has it. Returns no directory if that could list
+    /// all, and else all that it has seen. Returns `None` if no image has the program.
+    pub(super) async fn find_directories(&self, origin: &Origin) -> Result<Option<Vec<String>>> {
+        const AT: &str = "/starling-migrate/data";
+        for image in BTreeSet::from_iter(self.project.containers.iter().map(|it| &it.image_id)) {
+            let mut request = self.reader(image, &[(origin.clone(), AT.into())]);
+            request["Entrypoint"] = json!(["find", AT, "-type", "d"]);
+            request["User"] = json!("0");
+            request["Healthcheck"] = json!({"Test": ["NONE"]});
+            // The daemon itself is not confined by SELinux.
+            request["HostConfig"]["SecurityOpt"] = json!(["label=disable"]);
+            request["HostConfig"]["LogConfig"] = json!({"Type": "json-file"});
+            let Ok(id) = self.daemon.create_container(&request).await else {
+                continue;
+            };
+            if self.daemon.start_or_stop(&id, "start").await.is_ok() {
+                let output = self.daemon.output_of_failure(&id).await?;
+                let output = String::from_utf8_lossy(output.as_deref().unwrap_or_default());
+                let paths = output.lines().filter_map(|it| it.strip_prefix(AT));
+                let paths = paths.map(|it| it.trim_start_matches('/').to_owned());
+                return Ok(Some(paths.collect()));
+            }
+        }
+        Ok(None)
     }
 
     async fn any_image(&self) -> Result<&str> {

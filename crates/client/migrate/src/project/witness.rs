@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 
 /// The longest that a check reads one volume. Docker tells the size of a directory in no other way.
 const MAX_READ: Duration = Duration::from_secs(120);
+/// The longest that `find` may take, which is enough for millions of files on a share.
+const MAX_FIND: Duration = Duration::from_secs(15 * 60);
 
 /// What the first reading of a volume has shown.
 pub(super) struct Seen {
@@ -97,6 +99,9 @@ impl Run<'_> {
             let (contents, reading) = self.read(data, ".").await?;
             let mut listed = BTreeSet::new();
             let mut lack = self.first_unlisted(data, &contents, &mut listed).await?;
+            if lack.is_none() && old.hides_directories() {
+                lack = self.first_hidden(data, &contents).await?;
+            }
             let cut = contents.cut.as_deref().filter(|_| reading.is_complete);
             // A file that has shrunk ends the archive too, but only once.
             if let Some(path) = cut.and_then(|it| str::from_utf8(it).ok())
@@ -132,6 +137,30 @@ impl Run<'_> {
             self.seen.insert(data.name.clone(), seen);
         }
         Ok(())
+    }
+
+    /// Describes a directory that `find` has seen, and that no archive has.
+    async fn first_hidden(&mut self, data: &Data, contents: &Contents) -> Result<Option<String>> {
+        let found = tokio::time::timeout(MAX_FIND, self.old.find_directories(&data.origin)).await;
+        let Some(found) = found.unwrap_or(Ok(None))? else {
+            self.report.add(Level::Step, &format!("volume {}", data.name), format!(
+                "this version of Docker omits directories that root cannot list, and no image has a 'find' that could look for them in time: as root, see that 'find' succeeds in {}",
+                data.from
+            ));
+            return Ok(None);
+        };
+        let parents = found.iter().filter_map(|it| Some(it.rsplit_once('/')?.0));
+        let parents = BTreeSet::from_iter(parents);
+        for path in found.iter().filter(|it| !parents.contains(it.as_str())) {
+            // It may just be new, or gone by now.
+            if !contents.members.contains_key(path.as_bytes())
+                && let Ok((alone, _)) = self.read(data, path).await
+                && alone.members.is_empty()
+            {
+                return Ok(Some(self.lacks(data, "cannot list", path)));
+            }
+        }
+        Ok(None)
     }
 
     fn lacks(&self, data: &Data, what: &str, path: &str) -> String {

@@ -47,7 +47,10 @@ fn an_archive_with_holes_is_smaller_and_has_the_same_files() {
     let small = restored(&plain, &holes).unwrap();
     assert!(small.len() < 400_000, "{}", small.len());
     assert_eq!(Contents::of(&small[..]).unwrap(), theirs);
-    assert_eq!(small.windows(10).filter(|it| it == b"user.a=1\n2").count(), 5);
+    assert_eq!(
+        small.windows(10).filter(|it| it == b"user.a=1\n2").count(),
+        5
+    );
 
     // A truncated archive must not get an end.
     assert!(restored(&plain[..plain.len() - 1024], &holes).is_err());
@@ -61,7 +64,10 @@ fn the_checksum_of_a_release_stays_and_a_cut_archive_names_its_member() {
     let tar = archive(&[("a", b"1"), ("b", &[1; 600])]);
     let facts = b"(Regular, 7, 8, 416, [])1";
     let hash = ring::digest::digest(&ring::digest::SHA256, facts);
-    assert_eq!(Contents::of(&tar[..]).unwrap().members[&b"a"[..]].hash, hash.as_ref());
+    assert_eq!(
+        Contents::of(&tar[..]).unwrap().members[&b"a"[..]].hash,
+        hash.as_ref()
+    );
     let mut part = Contents::default();
     let error = part.add(&tar[..tar.len() - 2048]).unwrap_err().to_string();
     assert!(error.starts_with("./b: "), "{error}");

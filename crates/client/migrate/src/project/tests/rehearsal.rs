@@ -18,7 +18,8 @@ fn parsed<T: DeserializeOwned>(value: Value) -> T {
 fn web() -> Original {
     let bind = |source, target| json!({"Type": "bind", "Source": source, "Destination": target});
     let port = |ip, port| json!({"IP": ip, "PublicPort": port, "Type": "tcp"});
-    let network = json!({"IPAddress": "172.18.0.2", "IPPrefixLen": 16, "Aliases": ["www", "0123456789ab"]});
+    let network =
+        json!({"IPAddress": "172.18.0.2", "IPPrefixLen": 16, "Aliases": ["www", "0123456789ab"]});
     Original {
         summary: parsed(json!({
             "Names": ["/shop-web-1"],
@@ -33,7 +34,12 @@ fn web() -> Original {
         })),
         image: "web:1".into(),
         image_env: Some(vec!["LANG=C".into()]),
-        users: [0, 33].map(|uid| User { uid, ..User::default() }).into(),
+        users: [0, 33]
+            .map(|uid| User {
+                uid,
+                ..User::default()
+            })
+            .into(),
         neighbours: ["mysql".to_owned()].into(),
     }
 }
@@ -49,7 +55,9 @@ fn findings(accepted: &[String], find: impl Fn(&mut Findings<'_>)) -> String {
     });
     let text = report.text();
     assert!(!text.contains("hush"), "{text}");
-    let names = text.lines().filter_map(|it| Some(it.split_once("--accept web:")?.1));
+    let names = text
+        .lines()
+        .filter_map(|it| Some(it.split_once("--accept web:")?.1));
     let warning = (report.count(Level::Step) > 0).then_some("warning");
     Vec::from_iter(names.chain(warning)).join(" ")
 }
@@ -97,7 +105,11 @@ fn each_difference_from_the_container_is_named() {
         ("~Secrets", json!([]), "/app.conf"),
         ("/TaskTemplate/Networks", json!([]), "www"),
         ("/Labels", json!({}), "80 9000"),
-        ("/EndpointSpec/Ports", json!([{"PublishedPort": 9000}]), "9000"),
+        (
+            "/EndpointSpec/Ports",
+            json!([{"PublishedPort": 9000}]),
+            "9000",
+        ),
         ("~Env", with("DB=tcp://hush@mysql:3306"), "DB"),
         ("~Env", with("DB=http://172.18.0.1:80/hush"), "DB"),
         ("~Env", with("PROXIES=127.0.0.1,172.16.0.0/12"), "warning"),
@@ -130,7 +142,8 @@ fn an_upload_must_stay_readable_and_complete() {
             ..Member::default()
         };
         let files = Settings::from([("key".to_owned(), (member, content))]);
-        let file = |it: &(&str, u32, &str)| parsed(json!({"Path": it.0, "Mode": it.1, "Digest": it.2}));
+        let file =
+            |it: &(&str, u32, &str)| parsed(json!({"Path": it.0, "Mode": it.1, "Digest": it.2}));
         let new: Vec<RecordedFile> = new.iter().map(file).collect();
         findings(&[], |to| old.upload("/conf", (&files, &new), to))
     };
@@ -157,12 +170,18 @@ fn a_service_works_once_its_tasks_run_and_a_port_is_open() {
     assert_eq!(why(none(), state("complete"), false), "");
     assert!(why(port(), state("running"), false).ends_with("its port 80"));
     assert!(why(port(), state("complete"), false).contains("complete"));
-    assert_eq!(why(none(), state("failed"), false), "its task is failed: exit 1");
+    assert_eq!(
+        why(none(), state("failed"), false),
+        "its task is failed: exit 1"
+    );
     let unready = json!({"State": "running", "Unready": true});
     assert!(why(none(), unready, false).contains("health check"));
     let routes = [("a", 8000), ("a", 0), ("b", 1)];
     let routes = routes.map(|it| parsed(json!({"ServiceID": it.0, "Options": {"Port": it.1}})));
-    assert_eq!(Ports::of(&parsed(json!({"ID": "a"})), &routes).tcp, [8000].into());
+    assert_eq!(
+        Ports::of(&parsed(json!({"ID": "a"})), &routes).tcp,
+        [8000].into()
+    );
 }
 
 #[test]
@@ -178,7 +197,10 @@ fn only_protection_that_can_come_is_awaited() {
     let saved = || json!({"LastGood": {}});
     assert_eq!(lacks(true, saved(), &[("volume", "other")]), (0, false));
     assert_eq!(lacks(true, saved(), &[("volume", "db")]), (1, true));
-    assert_eq!(lacks(true, saved(), &[("volume", "db"), ("quorum", "")]), (1, false));
+    assert_eq!(
+        lacks(true, saved(), &[("volume", "db"), ("quorum", "")]),
+        (1, false)
+    );
     assert_eq!(lacks(true, json!({}), &[]), (1, true));
     assert_eq!(lacks(false, json!({}), &[]), (1, false));
 }
