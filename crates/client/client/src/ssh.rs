@@ -62,8 +62,9 @@ impl Drop for SharedSsh {
         {
             let mut ssh = std::process::Command::new("ssh");
             let _ = (ssh.arg("-S").arg(socket.path()).args(["-Oexit", "host"])).output();
+            let _ = std::fs::remove_file(socket.path());
         }
-        let _ = std::fs::remove_dir_all(directory);
+        let _ = std::fs::remove_dir(directory);
     }
 }
 

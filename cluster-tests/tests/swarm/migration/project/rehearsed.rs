@@ -1,4 +1,4 @@
-//! `migrate --check` and `--deploy` over a real sshd, and the way back, as the guides show them.
+//! `migrate --check` and `--deploy` over a real sshd, and the return to Docker, as the guides show them.
 
 use std::fs;
 use std::path::Path;
@@ -84,7 +84,7 @@ fn a_project_is_rehearsed_deployed_and_returned() -> Result<()> {
     (it.reader).stand_in("--deploy ", format!("--deploy {flags} "));
     story.step("the move", || it.deploy(&guide, m1))?;
     guide.finish()?;
-    story.step("the way back", || it.go_back())?;
+    story.step("the return to Docker", || it.go_back())?;
     drop((it, dockerd, registries));
     cluster.take_down()
 }

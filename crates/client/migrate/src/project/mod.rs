@@ -272,8 +272,8 @@ impl<'a> Run<'a> {
                 let _ = self.old.stop().await;
                 self.start_again().await
             }
-            Phase::Deploying => format!(" {}.", self.way_on()),
-            Phase::Returning => format!(" {}", self.way_back()),
+            Phase::Deploying => format!(" {}.", self.advice_to_go_on()),
+            Phase::Returning => format!(" {}", self.advice_to_return()),
         };
         self.session.console.line_err(format!("Interrupted.{text}"));
     }

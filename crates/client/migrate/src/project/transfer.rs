@@ -29,7 +29,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 const QUEUED_CHUNKS: usize = 16;
 
 /// The start of the record's label that has the source of a volume on the old host, as `docker run -v` takes it. The
-/// manual's way back reads it.
+/// guide for the return to Docker reads it.
 const SOURCE: &str = "from:";
 
 /// Returns two readers of the same bytes. The second ends when the first is dropped.

@@ -142,11 +142,11 @@ impl Run<'_> {
     }
 
     fn unknown(&self, error: &Error) -> Error {
-        Error::Failed(format!("{error}. {}", self.way_on()))
+        Error::Failed(format!("{error}. {}", self.advice_to_go_on()))
     }
 
     /// What to do about a stack whose state is unknown.
-    pub(super) fn way_on(&self) -> String {
+    pub(super) fn advice_to_go_on(&self) -> String {
         let (name, host) = (&self.old.project.name, &self.old.info.name);
         format!(
             "The stack may have visitors, so the project stays stopped on {host}. See 'starling stack ps {name}', or repeat the command to go on"
@@ -257,7 +257,7 @@ impl Run<'_> {
         };
         self.phase = Phase::Returning;
         if let Err(error) = self.stop_stack().await {
-            return Error::Failed(format!("{text}{error}. {}", self.way_back()));
+            return Error::Failed(format!("{text}{error}. {}", self.advice_to_return()));
         }
         self.phase = Phase::Copying;
         let state = self.start_again().await;
@@ -269,7 +269,7 @@ impl Run<'_> {
     }
 
     /// What to do about a stack that may not have stopped.
-    pub(super) fn way_back(&self) -> String {
+    pub(super) fn advice_to_return(&self) -> String {
         let (old, name) = (self.old, &self.old.project.name);
         format!(
             "No port of stack {name} has opened, but it may still run, so the project stays stopped. Run 'starling stack rm --detach=false {name}', and then on {}: {} start {}",
