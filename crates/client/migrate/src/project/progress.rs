@@ -105,7 +105,8 @@ pub(super) fn unprotected(
         if !swarm.has_backups {
             lacks.insert("backups have no destination: run 'starling backup set'".into());
         } else if backups.last_good.is_none() {
-            is_coming |= backups.failure.is_none();
+            // A run that has failed is repeated.
+            is_coming = true;
             lacks.insert(format!(
                 "volume {} has no backup yet: see 'starling swarm doctor'",
                 claim.volume

@@ -201,6 +201,6 @@ fn only_protection_that_can_come_is_awaited() {
         lacks(true, saved(), &[("volume", "db"), ("quorum", "")]),
         (1, false)
     );
-    assert_eq!(lacks(true, json!({}), &[]), (1, true));
+    assert_eq!(lacks(true, json!({"Failure": {}}), &[]), (1, true));
     assert_eq!(lacks(false, json!({}), &[]), (1, false));
 }
