@@ -1,14 +1,18 @@
 //! `starling machine` against a real sshd on bare hosts. The operator works on the host w1.
 
 mod first_application;
+mod one_command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::{
     Background, Cluster, Daemon, Host, Story, built_binary, eventually, rootfs_tar,
 };
+use serde_json::Value;
 use std::fs;
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 use test_support::{DEADLINE, not_checked};
 
 const SSHD: &str = "/usr/sbin/sshd";
@@ -46,7 +50,17 @@ impl Operator<'_> {
     /// Checks that the script ends with this code and prints these texts in this order, and returns its output.
     fn ends(&self, code: i32, script: &str, texts: &[&str]) -> Result<String> {
         // One deploy builds an image, and waits while a database initializes with a synchronous standby.
-        let (limit, whole) = ((3 * DEADLINE).as_secs().to_string(), self.script(script));
+        self.ends_within(3 * DEADLINE, code, script, texts)
+    }
+
+    fn ends_within(
+        &self,
+        limit: Duration,
+        code: i32,
+        script: &str,
+        texts: &[&str],
+    ) -> Result<String> {
+        let (limit, whole) = (limit.as_secs().to_string(), self.script(script));
         let output = self
             .0
             .host("w1")
@@ -71,6 +85,21 @@ impl Operator<'_> {
         eventually(script, DEADLINE, || self.says(script, texts))
     }
 
+    /// Makes ssh use the key without a flag.
+    fn installs_key(&self) -> Result<()> {
+        let copy = "tr -d '\\r' <key >$HOME/.ssh/id_ed25519; chmod 600 $HOME/.ssh/id_ed25519";
+        self.says(copy, &[]).map(drop)
+    }
+
+    /// Creates the bucket `backups` in the SeaweedFS on the operator's host.
+    fn creates_bucket(&self, weed: &str) -> Result<()> {
+        let create = format!(
+            "printf 's3.bucket.create -name backups\\ns3.bucket.list\\n' | timeout 10 {weed} -logtostderr shell -master={}:9333",
+            self.0.host("w1").address()
+        );
+        self.soon(&create, &["backups", "size:"]).map(drop)
+    }
+
     /// Returns the command that creates the machine of a host's name.
     fn create(&self, name: &str, flags: &str) -> String {
         let host = self.0.host(name);
@@ -90,6 +119,15 @@ fn on(host: &Host, script: &str) -> Result<String> {
 
 /// Writes the operator's files, and starts an sshd on each of the other hosts.
 fn prepare(cluster: &Cluster) -> Result<Vec<Background>> {
+    write_files(cluster)?;
+    for host in cluster.hosts() {
+        // In memory, the upload of the binary costs less.
+        make_bare(cluster, host, Path::new("/run/layers"))?;
+    }
+    cluster.managers().map(serve_ssh).collect()
+}
+
+fn write_files(cluster: &Cluster) -> Result<()> {
     // Without its symbols, the binary is uploaded in half the time.
     let files = r#"mkdir bin shop; strip -o bin/starling "$0"; ln -s starling bin/docker-machine
         ssh-keygen -q -t ed25519 -N '' -f key; sed -i 's/$/\r/' key"#;
@@ -102,21 +140,45 @@ fn prepare(cluster: &Cluster) -> Result<Vec<Background>> {
         "{files}"
     );
     fs::write(cluster.dir().join("shop/root.tar"), rootfs_tar()?)?;
+    Ok(())
+}
+
+/// Gives the host files of its own, in `layers`. If that is on its disk, a call after a reboot brings them back.
+fn make_bare(cluster: &Cluster, host: &Host, layers: &Path) -> Result<()> {
     let key = fs::read_to_string(cluster.dir().join("key.pub"))?;
-    for host in cluster.hosts() {
-        let (dir, address) = (host.dir().display().to_string(), host.address().to_string());
-        let output = host.exec(&["sh", "-c", PREPARE, "sh", &dir, &address, key.trim()])?;
-        ensure!(output.status.success(), "{output:?}");
-    }
-    let serve = |host: &Host| {
-        let sshd = host.run("sshd", &[SSHD, "-D", "-e", "-f", "/run/sshd/config"])?;
-        eventually("sshd listens", DEADLINE, || {
-            let said = sshd.output();
-            said.contains("Server listening").then_some(()).ok_or(said)
-        })?;
-        Ok(sshd)
-    };
-    cluster.managers().map(serve).collect()
+    let [dir, layers] = [host.dir(), layers].map(|it| it.display().to_string());
+    let address = host.address().to_string();
+    let output = host.exec(&[
+        "sh",
+        "-c",
+        PREPARE,
+        "sh",
+        &dir,
+        &address,
+        key.trim(),
+        &layers,
+    ])?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(())
+}
+
+fn serve_ssh(host: &Host) -> Result<Background> {
+    let sshd = host.run("sshd", &[SSHD, "-D", "-e", "-f", "/run/sshd/config"])?;
+    eventually("sshd listens", DEADLINE, || {
+        let connected = host.in_network(|| Ok(TcpStream::connect((host.address(), 22))?));
+        connected.with_context(|| sshd.output())
+    })?;
+    Ok(sshd)
+}
+
+/// Keeps the containers of a host's daemon in the host's cgroup, for a command that gives all hosts the same flags.
+fn configure(host: &Host, mut settings: Value) -> Result<()> {
+    settings["cgroup-parent"] = host.cgroup().into();
+    on(
+        host,
+        &format!("mkdir -p /etc/starling; echo '{settings}' >/etc/starling/daemon.json"),
+    )
+    .map(drop)
 }
 
 #[test]

@@ -212,6 +212,7 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
 
 /// Writes the files of an S3 server at a host's address `ip`, and returns its command. The server gets its own
 /// `/tmp`, where it puts sockets with fixed names. It stores its first large file only 15 s after its start.
+/// After a minute, its own log takes seven volumes, so it has seven more for the bucket.
 pub(crate) fn server(weed: &str, files: &Files, ip: &str) -> Result<Vec<String>> {
     let tls = rcgen::generate_simple_self_signed([ip.to_owned()])?;
     fs::write(files.path("cert"), tls.cert.pem())?;
@@ -225,7 +226,7 @@ pub(crate) fn server(weed: &str, files: &Files, ip: &str) -> Result<Vec<String>>
     let dir = files.dir.path().display();
     let line = format!(
         "exec 3<{weed} && mount -t tmpfs tmpfs /tmp && exec /proc/self/fd/3 \
-         server -volume.max=2 -ip={ip} -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=16 \
+         server -volume.max=14 -ip={ip} -master.telemetry=false -master.peers=none -master.volumeSizeLimitMB=16 \
          -dir={dir} -s3 -s3.port.iceberg=0 \
          -s3.config={dir}/s3.json -s3.cert.file={dir}/cert -s3.key.file={dir}/tls-key"
     );

@@ -140,10 +140,9 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn write_files(&self) -> Result<()> {
         let cluster = self.operator.0;
-        let copy = format!(
-            "cp -r '{REPOSITORY}/docs/start/shop' site; tr -d '\\r' <key >$HOME/.ssh/id_ed25519; chmod 600 $HOME/.ssh/id_ed25519"
-        );
+        let copy = format!("cp -r '{REPOSITORY}/docs/start/shop' site");
         self.operator.says(&copy, &[])?;
+        self.operator.installs_key()?;
         let s3 = self.page.file("Prepare the files", "ini")?;
         // Bind mounts save pulling 70 MB on each host.
         let binds = Vec::from_iter(program_directories().map(|it| format!("{it}:{it}:ro")));
@@ -255,12 +254,7 @@ impl Reader<'_> {
             starling image prune -af"
         );
         on(cluster.host("m1"), &push)?;
-        let create = format!(
-            "printf 's3.bucket.create -name backups\\ns3.bucket.list\\n' | timeout 10 {} -logtostderr shell -master={}:9333",
-            self.weed,
-            cluster.host("w1").address()
-        );
-        self.operator.soon(&create, &["backups", "size:"]).map(drop)
+        self.operator.creates_bucket(&self.weed)
     }
 
     /// Waits for this greeting, and returns the number of visits in the database.

@@ -113,6 +113,8 @@ fn a_compose_project_leaves_docker_with_its_data() -> Result<()> {
         it.has_equal_files()
     })?;
     story.step("a stack finds the data", || it.deploy(&reader, &page))?;
+    // The test `machines::one_command` runs these.
+    page.examples("Make a swarm")?;
     page.finish()?;
     story.step("no later run replaces what the stack has written", || {
         it.repeat()

@@ -1,14 +1,17 @@
 //! Which commands may use another manager than the context's own host.
 
 use crate::TopCommand;
+use crate::swarm::Verb;
 use commands::swarm::SwarmCommand;
 use commands::volume::VolumeCommand;
 
 /// Whether the command is about the swarm, rather than about one host.
 pub(crate) fn serves(command: &TopCommand) -> bool {
     match command {
-        TopCommand::Swarm { command } => !matches!(
-            command,
+        TopCommand::Swarm {
+            command: Verb::Other(command),
+        } => !matches!(
+            **command,
             SwarmCommand::Init(_)
                 | SwarmCommand::Join(_)
                 | SwarmCommand::Restore(_)

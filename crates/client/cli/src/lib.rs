@@ -12,6 +12,7 @@ pub mod older;
 #[cfg(test)]
 mod quoted_commands;
 mod shortcut;
+mod swarm;
 mod usage;
 
 use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -19,7 +20,7 @@ use client::{Client, Environment, Error, Host, Result};
 use commands::parse::{self, read_as_docker};
 use commands::{
     address, backup, build, container, context, image, login, network, node, notify, provider,
-    route, secret_or_config, service, swarm, system, user, volume,
+    route, secret_or_config, service, system, user, volume,
 };
 use console::session::Session;
 use console::{Console, FAILURE, program};
@@ -122,7 +123,7 @@ pub enum TopCommand {
     Swarm {
         /// The subcommand
         #[command(subcommand)]
-        command: swarm::SwarmCommand,
+        command: swarm::Verb,
     },
     /// Manage swarm nodes
     Node {
@@ -425,7 +426,11 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
         Err(_)
             if matches!(
                 cli.command,
-                TopCommand::Context { .. } | TopCommand::Machine(_)
+                TopCommand::Context { .. }
+                    | TopCommand::Machine(_)
+                    | TopCommand::Swarm {
+                        command: swarm::Verb::Create(_)
+                    }
             ) =>
         {
             Host::local()
@@ -495,7 +500,7 @@ async fn execute(
 ) -> Result<()> {
     use image::ImageCommand;
     match command {
-        TopCommand::Swarm { command } => swarm::run(session, command).await,
+        TopCommand::Swarm { command } => swarm::run(session, choice, command).await,
         TopCommand::Context { command } => context::run(session, choice, command).await,
         TopCommand::Node { command } => node::run(session, command).await,
         TopCommand::Service { command } => service::run(session, command).await,

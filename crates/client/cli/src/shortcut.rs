@@ -6,8 +6,7 @@ use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, CommandFactory, Subcommand};
 use commands::parse::read_as_docker;
 use commands::{
-    build, container, context, image, network, node, secret_or_config, service, swarm, system,
-    volume,
+    build, container, context, image, network, node, secret_or_config, service, system, volume,
 };
 use deploy::{compose, stack};
 use std::ffi::OsString;
@@ -23,7 +22,7 @@ const COMMANDS: [(&str, Define); 18] = [
     ("service", group::<service::ServiceCommand>),
     ("stack", group::<stack::StackCommand>),
     ("node", group::<node::NodeCommand>),
-    ("swarm", group::<swarm::SwarmCommand>),
+    ("swarm", group::<crate::swarm::Verb>),
     ("secret", group::<secret_or_config::SecretCommand>),
     ("config", group::<secret_or_config::ConfigCommand>),
     ("network", group::<network::NetworkCommand>),

@@ -89,7 +89,7 @@ pub struct AddArgs {
     provider: Option<String>,
 }
 
-fn with_prefix(text: &str) -> std::result::Result<IpNet, String> {
+pub(crate) fn with_prefix(text: &str) -> std::result::Result<IpNet, String> {
     text.parse()
         .map_err(|_| "write an address with its prefix length, such as 192.0.2.10/24".to_owned())
 }

@@ -22,6 +22,9 @@ const STATES: Layout = Layout {
     table: r"{{.Time}}\t{{.Swarm}}\t{{.Size}}",
 };
 
+/// The longest time between two backups of the swarm's state, which is also saved after each deploy.
+pub(crate) const DEFAULT_EVERY: &str = "12h";
+
 /// The text below the subcommands.
 pub const HELP: &str = "\
 Run this on a manager. The swarm's state has its services, secrets, configs, networks, users and keys.
@@ -48,7 +51,7 @@ pub enum BackupCommand {
         #[command(flatten)]
         target: Box<SetArgs>,
         /// The longest time between two backups of the swarm's state
-        #[arg(long, value_name = "DURATION", default_value = "12h", value_parser = parse_positive_duration)]
+        #[arg(long, value_name = "DURATION", default_value = DEFAULT_EVERY, value_parser = parse_positive_duration)]
         every: i64,
     },
     /// Display the destination, and the last and next backup of the state
@@ -138,10 +141,18 @@ async fn set(session: &mut Session, args: &SetArgs, every: i64) -> Result<()> {
         ));
     }
     let (target, query) = args.read()?;
-    let setup = Setup { target, every };
+    set_up(session, &Setup { target, every }, &query).await
+}
+
+/// Sets the destination of a swarm, and waits for the first backup of its state.
+pub(crate) async fn set_up(
+    session: &mut Session,
+    setup: &Setup,
+    query: &[(&str, &str)],
+) -> Result<()> {
     let set = session
         .client
-        .post("/swarm/backup/setup", &query, Some(&setup));
+        .post("/swarm/backup/setup", query, Some(setup));
     set.await.map_err(unless_older)?;
     session.console.line(format!(
         "Backups go to {}. Keep the passphrase elsewhere: a restore needs it.",

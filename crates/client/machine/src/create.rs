@@ -9,8 +9,8 @@ use crate::store::{Machine, Store};
 use crate::{Contexts, failed, qemu, ssh_config};
 use clap::Args;
 use client::{DEFAULT_CONTEXT, Error, Result};
-use console::program;
 use console::session::Session;
+use console::{Console, program};
 
 pub(crate) const HELP: &str = "\
 The command can be repeated: it continues after an interruption, and applies changed --engine flags.
@@ -134,7 +134,7 @@ pub(crate) async fn run(
             qemu::power_on(progress, store, &machine, vm)?;
             qemu::await_login(progress, &machine, vm).await?;
             let probed = Facts(vm.login.run(PROBE).await?);
-            facts = Some(accept(args, &mut machine, probed)?);
+            facts = Some(accept(&args.binary, &mut machine, probed)?);
         }
         if let Some(facts) = &facts {
             provision(
@@ -164,12 +164,7 @@ pub(crate) async fn run(
         progress.console.line("Starling is up and running!")?;
     }
     if args.is_used {
-        if !contexts.choose(name)? {
-            progress.console.line_err("Warning: a variable such as DOCKER_HOST or STARLING_HOST overrides this context: unset it, or use --context");
-        }
-        return progress
-            .console
-            .line(format!("Current context is now {name:?}"));
+        return choose(progress.console, contexts, name);
     }
     let env = program::rename(&format!("starling machine env {name}"));
     progress.console.line(format!(
@@ -231,12 +226,15 @@ async fn check(
     let probed = login.run_first(PROBE).await;
     // The file is private, and goes with the machine's directory at the latest.
     let _ = std::fs::remove_file(machine.directory.join(TRIAL));
-    Ok((Some(accept(args, machine, Facts(probed?))?), sponsor))
+    Ok((
+        Some(accept(&args.binary, machine, Facts(probed?))?),
+        sponsor,
+    ))
 }
 
 /// Fails unless Starling can be installed on the host, and adapts the machine's URL to it.
-fn accept(args: &CreateArgs, machine: &mut Machine, facts: Facts) -> Result<Facts> {
-    args.binary.check(&facts)?;
+pub(crate) fn accept(binary: &Binary, machine: &mut Machine, facts: Facts) -> Result<Facts> {
+    binary.check(&facts)?;
     if let Driver::Generic(login) | Driver::Qemu(qemu::Vm { login, .. }) = &mut machine.driver {
         login.names_socket = facts.has("dockerd");
     }
@@ -256,26 +254,8 @@ async fn provision(
     if is_new {
         machine.save()?;
     }
-    ssh_config::register(progress, store, machine)?;
-    if facts.has("version") {
-        await_other_managers(progress, machine).await?;
-    }
-    // A host that has Starling may be known by its name, for example in constraints.
-    let renames = !args.keep_hostname && !facts.has("version");
-    install(
-        progress,
-        machine,
-        facts,
-        &args.binary,
-        if renames { &args.name } else { "" },
-    )
-    .await?;
-    machine.save()?;
-    let settled = async || {
-        let daemon = Daemon::connect(machine).await?;
-        daemon.check_state(&args.name).map(|()| daemon)
-    };
-    let daemon = progress.until("the daemon responds", settled).await?;
+    let (binary, keeps_name) = (&args.binary, args.keep_hostname);
+    let daemon = start(progress, store, machine, facts, binary, keeps_name).await?;
     let address = match machine.driver.vm() {
         Some(vm) => vm.private_address().to_string(),
         None => facts.get("address").to_owned(),
@@ -290,4 +270,37 @@ async fn provision(
         .swarm
         .node_id;
     Ok(())
+}
+
+/// Installs Starling with the machine's options, and returns its daemon.
+pub(crate) async fn start(
+    progress: &mut Progress<'_>,
+    store: &Store,
+    machine: &Machine,
+    facts: &Facts,
+    binary: &Binary,
+    keeps_hostname: bool,
+) -> Result<Daemon> {
+    ssh_config::register(progress, store, machine)?;
+    if facts.has("version") {
+        await_other_managers(progress, machine).await?;
+    }
+    // A host that has Starling may be known by its name, for example in constraints.
+    let renames = !keeps_hostname && !facts.has("version");
+    let hostname = if renames { &machine.name } else { "" };
+    install(progress, machine, facts, binary, hostname).await?;
+    machine.save()?;
+    let settled = async || {
+        let daemon = Daemon::connect(machine).await?;
+        daemon.check_state(&machine.name).map(|()| daemon)
+    };
+    progress.until("the daemon responds", settled).await
+}
+
+/// Makes the context the current one.
+pub(crate) fn choose(console: &mut Console, contexts: &dyn Contexts, name: &str) -> Result<()> {
+    if !contexts.choose(name)? {
+        console.line_err("Warning: a variable such as DOCKER_HOST or STARLING_HOST overrides this context: unset it, or use --context");
+    }
+    console.line(format!("Current context is now {name:?}"))
 }

@@ -291,7 +291,7 @@ impl DriverFlags {
 }
 
 /// Whether ssh, its configuration and a URL all take the text as one plain word.
-fn is_word(text: &str) -> bool {
+pub(crate) fn is_word(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
         && text
             .chars()

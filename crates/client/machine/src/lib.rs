@@ -23,6 +23,7 @@ mod scp;
 mod ssh;
 mod ssh_config;
 mod store;
+pub mod swarm;
 mod upgrade;
 
 use clap::{Args, Subcommand};
@@ -137,8 +138,7 @@ pub fn run<'a>(
     args: &'a MachineArgs,
 ) -> BoxedFuture<'a, ()> {
     Box::pin(async move {
-        let default = session.config.as_ref().map(|config| config.join("machine"));
-        let store = &Store::new(args.storage_path.clone().or(default))?;
+        let store = &open_store(session, args.storage_path.clone())?;
         let done = match &args.command {
             Verb::Create(create) => create::run(session, store, contexts, create, &args.tls).await,
             Verb::Ls(args) => list::run(session, store, args).await,
@@ -178,6 +178,11 @@ pub fn run<'a>(
             _ => done,
         }
     })
+}
+
+fn open_store(session: &Session, storage_path: Option<PathBuf>) -> client::Result<Store> {
+    let default = session.config.as_ref().map(|config| config.join("machine"));
+    Store::new(storage_path.or(default))
 }
 
 /// Creates the error of an operation that did not complete.

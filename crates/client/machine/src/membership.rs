@@ -12,7 +12,7 @@ use std::net::IpAddr;
 const LISTEN_ADDRESS: &str = "0.0.0.0:2377";
 
 /// The flags of `create` for the swarm.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 #[command(group = ArgGroup::new("membership").args(["swarm_init", "swarm_join"]))]
 pub(crate) struct SwarmFlags {
     /// Initialize a swarm on the machine
@@ -37,6 +37,23 @@ pub(crate) struct Sponsor {
 }
 
 impl SwarmFlags {
+    /// The flags that initialize a swarm.
+    pub(crate) fn first() -> SwarmFlags {
+        SwarmFlags {
+            swarm_init: true,
+            ..SwarmFlags::default()
+        }
+    }
+
+    /// The flags that join the swarm of this machine.
+    pub(crate) fn joining(machine: &str, role: &str) -> SwarmFlags {
+        SwarmFlags {
+            swarm_join: Some(machine.to_owned()),
+            role: Some(role.to_owned()),
+            ..SwarmFlags::default()
+        }
+    }
+
     pub(crate) fn is_given(&self) -> bool {
         self.swarm_init || self.swarm_join.is_some()
     }

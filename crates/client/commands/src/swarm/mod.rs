@@ -6,6 +6,7 @@ mod ca;
 mod doctor;
 mod encrypt;
 mod routing;
+pub mod setup;
 mod token;
 mod unlock;
 pub mod what_if;

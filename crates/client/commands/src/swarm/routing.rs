@@ -116,6 +116,39 @@ impl RoutingFlags {
         }
     }
 
+    /// Fails for the mistakes that the daemon would refuse, for a command that changes hosts before it has a daemon to ask.
+    pub(super) fn check(&self) -> Result<()> {
+        let is_email = |text: &str| {
+            let is_plain = |part: &&str| {
+                !part.is_empty()
+                    && part
+                        .chars()
+                        .all(|c| c.is_ascii_graphic() && !",?:".contains(c))
+            };
+            let parts = Vec::from_iter(text.split('@'));
+            parts.len() == 2 && parts.iter().all(is_plain)
+        };
+        if self
+            .acme_email
+            .as_deref()
+            .is_some_and(|it| !it.is_empty() && !is_email(it))
+        {
+            return Err(Error::usage(
+                "--acme-email must be one address, such as admin@example.com",
+            ));
+        }
+        if self
+            .acme_directory
+            .as_deref()
+            .is_some_and(|it| !it.is_empty() && !it.starts_with("https://"))
+        {
+            return Err(Error::usage(
+                "--acme-directory must be a URL that begins with https://",
+            ));
+        }
+        Ok(())
+    }
+
     pub(super) fn apply(&self, spec: &mut Spec) {
         if *self == RoutingFlags::default() {
             return;

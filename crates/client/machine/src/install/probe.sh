@@ -5,6 +5,8 @@ echo "architecture=$(uname -m)"
 # The address at which this connection arrived.
 set -- ${SSH_CONNECTION:-}
 echo "address=${3:-}"
+# The same at each address of one host, and different on any other.
+echo "instance=$(cat /proc/sys/kernel/random/boot_id 2>/dev/null) $(readlink /proc/self/ns/net)"
 if [ "$(id -un)" = root ]; then sudo=; else sudo='sudo -n'; fi
 # Root can write to any directory, unless its file system is read-only.
 read_only='for d in /etc /usr/lib/systemd/system /usr/bin; do [ ! -d $d ] || [ -w $d ] || echo read_only=$d; done'

@@ -2,7 +2,7 @@
 
 use api_types::backup::S3;
 use api_types::volume_backup::Target;
-use backup::{Chosen, DestinationClient, DestinationError, S3Settings, STATE_ENDING, STATE_FOLDER};
+use backup::{Chosen, DestinationClient, DestinationError, STATE_ENDING, STATE_FOLDER};
 use client::{Error, Result};
 use std::path::Path;
 
@@ -73,13 +73,7 @@ pub(super) async fn fetch(
         _ if source.is_dir() => (text, None),
         _ => return Ok(None),
     };
-    let settings = s3.as_ref().map(|s3| S3Settings {
-        endpoint: &s3.endpoint,
-        region: &s3.region,
-        ca_pem: &s3.ca_cert,
-        access_key: &s3.access_key,
-        secret_key: &s3.secret_key.0,
-    });
+    let settings = s3.as_ref().map(super::s3::settings);
     let destination = DestinationClient::new(&folder, settings);
     let destination = destination.map_err(|error| Error::usage(error.to_string()))?;
     let destination = destination.patient();

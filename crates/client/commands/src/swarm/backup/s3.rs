@@ -3,6 +3,7 @@
 use super::credentials::{ACCESS_KEY, Profile};
 use super::keys::read_text;
 use api_types::backup::S3;
+use backup::S3Settings;
 use clap::Args;
 use client::{Error, Result};
 use std::path::PathBuf;
@@ -43,6 +44,17 @@ impl S3Flags {
             ca_cert: ca_cert.unwrap_or_default(),
             ..account(file.transpose()?.as_deref(), &variable, region)?
         }))
+    }
+}
+
+/// The same settings, for a client of the bucket.
+pub(crate) fn settings(s3: &S3) -> S3Settings<'_> {
+    S3Settings {
+        endpoint: &s3.endpoint,
+        region: &s3.region,
+        ca_pem: &s3.ca_cert,
+        access_key: &s3.access_key,
+        secret_key: &s3.secret_key.0,
     }
 }
 
