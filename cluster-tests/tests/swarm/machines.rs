@@ -1,5 +1,6 @@
 //! `starling machine` against a real sshd on bare hosts. The operator works on the host w1.
 
+mod applications;
 mod first_application;
 mod one_command;
 

@@ -1,7 +1,5 @@
 //! A Compose project goes from a host without a swarm to a swarm, as docs/guides/one-server-to-three.md describes. Needs root.
 
-mod lost_hosts;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
