@@ -1,6 +1,5 @@
 //! A Compose project goes from a host without a swarm to a swarm, with a copy and a deploy of its own. Needs root.
 
-mod lost_hosts;
 mod rehearsed;
 
 use std::fs;

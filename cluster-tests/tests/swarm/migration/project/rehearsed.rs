@@ -83,6 +83,8 @@ fn a_project_is_rehearsed_deployed_and_returned() -> Result<()> {
     let flags = story.step("no port opens", || it.fall_back())?;
     (it.reader).stand_in("--deploy ", format!("--deploy {flags} "));
     story.step("the move", || it.deploy(&guide, m1))?;
+    // The test `machines::one_command` runs these.
+    guide.examples("Make a swarm")?;
     guide.finish()?;
     story.step("the return to Docker", || it.go_back())?;
     drop((it, dockerd, registries));
