@@ -154,7 +154,8 @@ impl Run<'_> {
         let (name, object) = (&data.name, format!("volume {}", data.name));
         let holes = self.holes(data).await;
         let labels = data.labels.iter();
-        let labels = Vec::from_iter(labels.map(|(key, value)| format!("{key}={value}")));
+        let mut labels = Vec::from_iter(labels.map(|(key, value)| format!("{key}={value}")));
+        labels.push(format!("{}=true", notation::mounts::MIGRATED_LABEL));
         let mut query = vec![("node", node.id.as_str())];
         query.extend(replaces.then_some(("force", "1")));
         query.extend(labels.iter().map(|label| ("label", label.as_str())));
