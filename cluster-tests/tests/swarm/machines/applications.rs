@@ -10,11 +10,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::manual::Page;
 use cluster_tests::hosts::registries::registry;
 use cluster_tests::hosts::web::{holder, spare_address};
 use cluster_tests::hosts::{Background, Cluster, Host, Story, eventually};
 use serde_json::json;
-use test_support::expect_within;
+use test_support::{DEADLINE, expect_within};
 
 use super::{Operator, configure, make_bare, on, serve_ssh, write_files};
 use crate::pebble::Pebble;
@@ -231,7 +232,13 @@ impl<'a> Move<'a> {
         for host in cluster.managers() {
             configure(host, json!({"insecure-registries": [hub]}))?;
         }
-        servers.push(registry(cluster.host("w1"), hub, json!({}))?);
+        let outside = cluster.host("w1");
+        servers.push(registry(outside, hub, json!({}))?);
+        let (resolver, address) = (format!("{FILES}/resolver.py"), outside.address().to_string());
+        servers.push(outside.run("resolver", &["python3", &resolver, &address])?);
+        for host in cluster.hosts() {
+            on(host, &format!("rm -f /etc/resolv.conf; echo nameserver {address} >/etc/resolv.conf"))?;
+        }
 
         let (checkout, old) = (cluster.dir().join(name), cluster.host("w2"));
         fs::create_dir(&checkout)?;
@@ -284,7 +291,7 @@ impl<'a> Move<'a> {
             self.on_old("docker compose logs --tail 30")
                 .unwrap_or_default()
         };
-        eventually("the site is installed", PATIENCE, || {
+        eventually("the site is installed", 2 * DEADLINE, || {
             std::thread::sleep(POLL_PAUSE);
             self.visitor.calls(&self.on_docker, "is_up")
         })
@@ -364,8 +371,9 @@ impl<'a> Move<'a> {
         })?;
         let begun = self.visitor.writes_during(&[&self.on_docker, &self.on_swarm], || {
             let begun = Instant::now();
-            self.types(&format!("starling migrate --from ssh://old --check {name}"))?;
-            self.types(&format!("starling migrate --from ssh://old {name}; starling stack deploy --protect --detach=false {https}{name}"))?;
+            for step in ["--check", "--deploy"] {
+                self.types(&format!("starling migrate --from ssh://old {step} {https}{name}"))?;
+            }
             self.on_old("test -z \"$(docker ps -q)\"")?;
             Ok(begun)
         })?;
@@ -378,7 +386,7 @@ impl<'a> Move<'a> {
         let (name, address) = (self.application.name, spare_address(self.cluster));
         self.soon("all is protected", "starling swarm what-if --strict")?;
         let nodes = self.runs(&format!(
-            "starling stack ps {name} -f desired-state=running --format {{{{.Node}}}} | sort -u"
+            "starling stack ps {name} -f desired-state=running --format {{{{.Node}}}} 2>/dev/null | sort -u"
         ))?;
         let host = self.cluster.managers().find(|it| it.name() == nodes.trim());
         let host = host.with_context(|| format!("the stack is not on one host: {nodes}"))?;
@@ -392,7 +400,7 @@ impl<'a> Move<'a> {
         })?;
         self.soon("all is protected", "starling swarm what-if --strict")?;
         ensure!(
-            !host.container_processes().is_empty(),
+            !programs(host).is_empty(),
             "{} runs nothing",
             host.name()
         );
@@ -405,8 +413,8 @@ impl<'a> Move<'a> {
             let begun = Instant::now();
             fault()?;
             eventually("the stack has left the host", PATIENCE, || {
-                let left = host.container_processes();
-                ensure!(left.is_empty(), "{} processes are left", left.len());
+                let left = programs(host);
+                ensure!(left.is_empty(), "it still runs {left:?}");
                 Ok(begun)
             })
         })?;
@@ -456,7 +464,7 @@ impl<'a> Move<'a> {
             web: (service, _),
             ..
         } = self.application;
-        let version = format!("starling service exec {name}_{service} cat /etc/release");
+        let version = format!("starling service exec {name}_{service} cat /etc/release 2>/dev/null");
         ensure!(
             self.runs(&version)?.trim() == "1",
             "the old version does not run"
@@ -515,17 +523,22 @@ impl<'a> Move<'a> {
             .finds_the_past(&self.on_swarm, earliest, latest)
     }
 
+    /// Runs the guide's script. The application's image stands in for Debian's.
     fn return_to_docker(&self) -> Result<()> {
-        let name = self.application.name;
-        self.visitor.writes_during(&[&self.on_swarm, &self.on_docker], || {
-            self.types(&format!("starling stack rm --detach=false {name}"))?;
-            for (volume, directory) in self.application.volumes {
-                self.types(&format!(
-                    "starling volume export {volume} | ssh old 'mv {directory} {directory}.before && mkdir {directory} && tar --numeric-owner -xpC {directory}'"
-                ))?;
-            }
-            self.types(&format!("ssh old 'cd /srv/{name} && docker compose start'"))
-        })?;
+        let Application { name, images, .. } = self.application;
+        let script = Page::read("docs/guides/return-to-docker.md")?.file("A Compose project", "sh")?;
+        let image = format!("--entrypoint= {}/{}:1", self.registry, images[0]);
+        let script = script.replace("shop", name).replace("debian:13", &image);
+        fs::write(self.cluster.dir().join(name).join("return.sh"), script)?;
+        let line = format!("sh return.sh && ssh old 'cd /srv/{name} && docker compose start'");
+        let places = [&self.on_swarm, &self.on_docker];
+        self.visitor.writes_during(&places, || self.types(&line))?;
         self.visitor.finds_all(&self.on_docker)
     }
+}
+
+/// The command lines in a host's containers. Starling's own helpers have cgroups beside those.
+fn programs(host: &Host) -> Vec<String> {
+    let lines = host.container_processes().into_iter().map(|it| it.args);
+    lines.filter(|line| !line.contains("starling")).collect()
 }

@@ -15,13 +15,13 @@ request() {
 # Prints the files whose paths are the input. One that is missing is left out, and so counts as lost.
 download() {
     sed "s|.*|url = $URL&|" >paths
-    [ ! -s paths ] || request --connect-timeout 10 -K paths || true
+    [ ! -s paths ] || request --retry 3 -K paths || true
 }
 
 # pages URL  Prints each page of a list in JSON.
 pages() {
     page=1
-    while list=$(request "$1$page") && [ "$list" != '[]' ]; do
+    while list=$(request --retry 3 "$1$page") && [ "$list" != '[]' ]; do
         printf '%s\n' "$list"
         page=$((page + 1))
     done

@@ -4,8 +4,7 @@ foreach (['NAME', 'USER', 'PASSWORD', 'HOST'] as $name) {
 }
 define('DB_CHARSET', 'utf8mb4');
 $table_prefix = 'wp_';
-// The test's hosts have no DNS server, so requests to other sites and to its own name would only wait.
+// The test's hosts reach no other site.
 define('WP_HTTP_BLOCK_EXTERNAL', true);
-define('DISABLE_WP_CRON', true);
 defined('ABSPATH') || define('ABSPATH', __DIR__ . '/');
 require_once ABSPATH . 'wp-settings.php';
