@@ -19,7 +19,7 @@ use test_support::{DEADLINE, expect_within};
 
 use super::{Operator, configure, make_bare, on, serve_ssh, write_files};
 use crate::pebble::Pebble;
-use visitor::{Place, Visitor};
+use visitor::{SiteAddress, Visitor};
 
 const FILES: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -147,8 +147,8 @@ struct Move<'a> {
     application: &'a Application,
     visitor: Visitor<'a>,
     registry: String,
-    on_docker: Place,
-    on_swarm: Place,
+    on_docker: SiteAddress,
+    on_swarm: SiteAddress,
 }
 
 impl<'a> Move<'a> {
@@ -160,14 +160,14 @@ impl<'a> Move<'a> {
             application,
             visitor: Visitor::new(cluster, application.site),
             registry: format!("{}:5000", cluster.host("w1").address()),
-            on_swarm: Place {
+            on_swarm: SiteAddress {
                 url: match application.gets_https {
                     true => format!("https://{site}"),
                     false => url.clone(),
                 },
                 address: spare_address(cluster).to_string(),
             },
-            on_docker: Place {
+            on_docker: SiteAddress {
                 url,
                 address: cluster.host("w2").address().to_string(),
             },
@@ -234,10 +234,16 @@ impl<'a> Move<'a> {
         }
         let outside = cluster.host("w1");
         servers.push(registry(outside, hub, json!({}))?);
-        let (resolver, address) = (format!("{FILES}/resolver.py"), outside.address().to_string());
+        let (resolver, address) = (
+            format!("{FILES}/resolver.py"),
+            outside.address().to_string(),
+        );
         servers.push(outside.run("resolver", &["python3", &resolver, &address])?);
         for host in cluster.hosts() {
-            on(host, &format!("rm -f /etc/resolv.conf; echo nameserver {address} >/etc/resolv.conf"))?;
+            on(
+                host,
+                &format!("rm -f /etc/resolv.conf; echo nameserver {address} >/etc/resolv.conf"),
+            )?;
         }
 
         let (checkout, old) = (cluster.dir().join(name), cluster.host("w2"));
@@ -369,14 +375,18 @@ impl<'a> Move<'a> {
             std::thread::sleep(POLL_PAUSE);
             self.on_old("test -z \"$(docker ps -q -f health=starting -f health=unhealthy)\"")
         })?;
-        let begun = self.visitor.writes_during(&[&self.on_docker, &self.on_swarm], || {
-            let begun = Instant::now();
-            for step in ["--check", "--deploy"] {
-                self.types(&format!("starling migrate --from ssh://old {step} {https}{name}"))?;
-            }
-            self.on_old("test -z \"$(docker ps -q)\"")?;
-            Ok(begun)
-        })?;
+        let begun = self
+            .visitor
+            .writes_during(&[&self.on_docker, &self.on_swarm], || {
+                let begun = Instant::now();
+                for step in ["--check", "--deploy"] {
+                    self.types(&format!(
+                        "starling migrate --from ssh://old {step} {https}{name}"
+                    ))?;
+                }
+                self.on_old("test -z \"$(docker ps -q)\"")?;
+                Ok(begun)
+            })?;
         self.visitor.finds_all(&self.on_swarm)?;
         self.visitor.outage(begun)
     }
@@ -399,11 +409,7 @@ impl<'a> Move<'a> {
             Ok(())
         })?;
         self.soon("all is protected", "starling swarm what-if --strict")?;
-        ensure!(
-            !programs(host).is_empty(),
-            "{} runs nothing",
-            host.name()
-        );
+        ensure!(!programs(host).is_empty(), "{} runs nothing", host.name());
         Ok(host)
     }
 
@@ -464,7 +470,8 @@ impl<'a> Move<'a> {
             web: (service, _),
             ..
         } = self.application;
-        let version = format!("starling service exec {name}_{service} cat /etc/release 2>/dev/null");
+        let version =
+            format!("starling service exec {name}_{service} cat /etc/release 2>/dev/null");
         ensure!(
             self.runs(&version)?.trim() == "1",
             "the old version does not run"
@@ -526,7 +533,8 @@ impl<'a> Move<'a> {
     /// Runs the guide's script. The application's image stands in for Debian's.
     fn return_to_docker(&self) -> Result<()> {
         let Application { name, images, .. } = self.application;
-        let script = Page::read("docs/guides/return-to-docker.md")?.file("A Compose project", "sh")?;
+        let script =
+            Page::read("docs/guides/return-to-docker.md")?.file("A Compose project", "sh")?;
         let image = format!("--entrypoint= {}/{}:1", self.registry, images[0]);
         let script = script.replace("shop", name).replace("debian:13", &image);
         fs::write(self.cluster.dir().join(name).join("return.sh"), script)?;

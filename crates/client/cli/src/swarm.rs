@@ -6,7 +6,7 @@ use commands::swarm::SwarmCommand;
 use commands::swarm::setup::SetupFlags;
 use console::machines::Contexts;
 use console::session::Session;
-use machine::swarm::{HostArgs, Plan};
+use machine::swarm::{HostArgs, SwarmPlan};
 
 const HELP: &str = "\
 It installs Starling over SSH, makes the first three hosts managers and the others workers, and uses the first one's context.
@@ -49,7 +49,7 @@ pub(crate) async fn run(session: &mut Session, contexts: &dyn Contexts, verb: &V
 async fn create(session: &mut Session, contexts: &dyn Contexts, args: &CreateArgs) -> Result<()> {
     let checked = async {
         let setup = args.setup.read()?;
-        let plan = Plan::new(session, contexts, &args.hosts).await?;
+        let plan = SwarmPlan::new(session, contexts, &args.hosts).await?;
         setup.check(&plan.addresses(), plan.manager()).await?;
         Ok((setup, plan))
     };

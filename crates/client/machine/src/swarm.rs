@@ -239,19 +239,19 @@ impl Drop for Locks {
 }
 
 /// Hosts that can become one swarm. The first one initializes it, or is a manager of it.
-pub struct Plan<'a> {
+pub struct SwarmPlan<'a> {
     args: &'a HostArgs,
     locks: Locks,
     hosts: Vec<Checked>,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> SwarmPlan<'a> {
     /// Checks all hosts, and changes none.
     pub fn new<'b>(
         session: &'b mut Session,
         contexts: &'b dyn Contexts,
         args: &'a HostArgs,
-    ) -> BoxedFuture<'b, Plan<'a>>
+    ) -> BoxedFuture<'b, SwarmPlan<'a>>
     where
         'a: 'b,
     {
@@ -261,7 +261,7 @@ impl<'a> Plan<'a> {
                 store,
                 held: Vec::new(),
             };
-            let mut plan = Plan {
+            let mut plan = SwarmPlan {
                 args,
                 locks,
                 hosts: Vec::new(),

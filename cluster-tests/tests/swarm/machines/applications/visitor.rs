@@ -20,7 +20,7 @@ const WRITES: usize = 6;
 
 /// Where a site answers.
 #[derive(Clone)]
-pub(super) struct Place {
+pub(super) struct SiteAddress {
     pub(super) url: String,
     /// The address that the URL's name stands for.
     pub(super) address: String,
@@ -68,7 +68,7 @@ impl<'a> Visitor<'a> {
     }
 
     /// Calls a function of the site's script, and returns its output.
-    pub(super) fn calls(&self, place: &Place, call: &str) -> Result<String> {
+    pub(super) fn calls(&self, place: &SiteAddress, call: &str) -> Result<String> {
         let script = format!(
             ". '{FILES}/sites/common.sh'; . '{FILES}/sites/{}'; {call}",
             self.script
@@ -86,7 +86,7 @@ impl<'a> Visitor<'a> {
         Ok(said.into_owned())
     }
 
-    fn write(&self, places: &[&Place]) {
+    fn write(&self, places: &[&SiteAddress]) {
         let (number, begun) = (
             self.last_number.fetch_add(1, Ordering::Relaxed),
             Instant::now(),
@@ -114,7 +114,7 @@ impl<'a> Visitor<'a> {
     /// Writes to the first of these places that answers: before `event`, while it runs, and until the site works after it.
     pub(super) fn writes_during<T>(
         &self,
-        places: &[&Place],
+        places: &[&SiteAddress],
         event: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         let is_over = AtomicBool::new(false);
@@ -160,7 +160,9 @@ impl<'a> Visitor<'a> {
                 .filter(|it| *it > since),
         );
         let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
-        gaps.max().context("no write has succeeded")
+        let outage = gaps.max().context("no write has succeeded")?;
+        println!("            no write succeeded for {outage:.1?}");
+        Ok(outage)
     }
 
     fn numbers(&self, is_wanted: impl Fn(&Write) -> bool) -> BTreeSet<u32> {
@@ -173,7 +175,7 @@ impl<'a> Visitor<'a> {
     }
 
     /// The writes that the site returns intact.
-    fn found(&self, place: &Place) -> Result<BTreeSet<u32>> {
+    fn found(&self, place: &SiteAddress) -> Result<BTreeSet<u32>> {
         let text = eventually("the site is read", PATIENCE, || {
             self.calls(place, "read_all")
         })?;
@@ -182,7 +184,7 @@ impl<'a> Visitor<'a> {
     }
 
     /// Fails unless the site has each acknowledged write.
-    pub(super) fn finds_all(&self, place: &Place) -> Result<()> {
+    pub(super) fn finds_all(&self, place: &SiteAddress) -> Result<()> {
         let (all, found) = (self.numbers(|_| true), self.found(place)?);
         let lost = Vec::from_iter(all.difference(&found));
         ensure!(
@@ -200,7 +202,7 @@ impl<'a> Visitor<'a> {
     /// Fails unless the site has gone back to a moment between these two, and forgets the writes that this has undone.
     pub(super) fn finds_the_past(
         &self,
-        place: &Place,
+        place: &SiteAddress,
         earliest: Instant,
         latest: Instant,
     ) -> Result<()> {
