@@ -111,6 +111,12 @@ impl<'a> Visitor<'a> {
         }
     }
 
+    /// A site that answers slowly gets more time, or else the writes would pile up until none succeeds.
+    fn overtake_after(&self) -> Duration {
+        let last = lock(&self.writes).last().copied();
+        OVERTAKE_AFTER.max(last.map_or(Duration::ZERO, |it| 2 * (it.acknowledged - it.begun)))
+    }
+
     /// Writes to the first of these places that answers: before `event`, while it runs, and until the site works after it.
     pub(super) fn writes_during<T>(
         &self,
@@ -124,7 +130,7 @@ impl<'a> Visitor<'a> {
                 while !is_over.load(Ordering::Relaxed) {
                     let (begun, write) = (Instant::now(), scope.spawn(|| self.write(places)));
                     std::thread::sleep(PAUSE);
-                    while !write.is_finished() && begun.elapsed() < OVERTAKE_AFTER {
+                    while !write.is_finished() && begun.elapsed() < self.overtake_after() {
                         std::thread::sleep(PAUSE);
                     }
                 }

@@ -9,7 +9,7 @@
 
 # No connection is kept, and none waits long for a host that is gone. root.pem is Pebble's.
 request() {
-    curl -fsS --noproxy '*' --connect-timeout 1 -m 10 --cacert root.pem --connect-to "::$ADDRESS:" "$@"
+    curl -fsS --noproxy '*' --connect-timeout 1 -m 30 --cacert root.pem --connect-to "::$ADDRESS:" "$@"
 }
 
 # Prints the files whose paths are the input. One that is missing is left out, and so counts as lost.
