@@ -7,6 +7,7 @@ use super::Call;
 use super::route::{Action, Resource, Route};
 use crate::events::{AUDIT, event};
 use crate::routes::node_engine::Target;
+use crate::routes::port_forward;
 use crate::{Api, ApiError, Peer};
 use api_types::audit::AuditRecord;
 use api_types::{StringMap, Timestamp};
@@ -217,8 +218,7 @@ pub(crate) async fn forwarded(
         task.id.as_str() == id || task.status.container.as_ref().is_some_and(|it| it.id == id)
     });
     let mut object = task.map_or(id, |task| task.name());
-    let query = crate::query::Query::parse(uri.query().unwrap_or_default());
-    if let (Ok(port), "container.forward") = (query.get("port").parse::<u16>(), route.name) {
+    if let Some(port) = port_forward::port_of(uri).filter(|_| route.name == "container.forward") {
         object = format!("{object}:{port}");
     }
     record_in_cluster(api, route.name, &object).await

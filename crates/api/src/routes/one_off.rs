@@ -54,7 +54,7 @@ pub(crate) async fn create(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     ))
 }
 
-/// Escapes the braces of a variable that is no template of a service, so that it arrives as it does with an exec.
+/// Escapes the braces of a variable that is not a template of a service, so that it arrives as it does with an exec.
 fn as_text(variable: String) -> String {
     let is_ours = |path: &String| {
         [".Service.", ".Task.", ".Node."]

@@ -7,6 +7,12 @@ use http::Response;
 use hyper_util::rt::TokioIo;
 use std::num::NonZeroU16;
 
+/// The port that a request for this route names.
+pub(crate) fn port_of(uri: &http::Uri) -> Option<NonZeroU16> {
+    let query = crate::query::Query::parse(uri.query()?);
+    query.get("port").parse().ok()
+}
+
 /// Route `container.forward`: Connects to a TCP port inside the network namespace of a task of this node, and upgrades the
 /// connection. Either side may close its half.
 /// - Query `port` (`u64`): The port.

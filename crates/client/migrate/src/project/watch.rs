@@ -208,8 +208,8 @@ impl Run<'_> {
             false => "but is not fully protected",
         };
         Ok(format!(
-            "Stack {name} runs, {state}. The project is stopped on {host}, and keeps its data.\nDeploy later releases with 'starling stack deploy {}--build {name}'.",
-            super::files::deploy_flags(&self.args.stack.files_or(self.started.clone()))
+            "Stack {name} runs, {state}. The project is stopped on {host}, and keeps its data.\nDeploy later releases with 'starling stack deploy --build {}'.",
+            super::files::deploy_flags(&self.args.stack.files_or(self.started.clone())) + name
         ))
     }
 

@@ -85,7 +85,7 @@ impl Loss<'_> {
             let is_affected = own.contains(lost) || fronts.any(|it| it.contains(lost));
             let then = hosts(&self.after, service);
             let is_found = match proxies().next() {
-                // The proxy is no service, and stays on its host.
+                // A proxy outside the swarm stays on its host.
                 None => !was_only_here(),
                 Some(_) => proxies().any(|it| {
                     let fronts = hosts(&self.after, it);
