@@ -41,10 +41,11 @@ fn a_restore_ends_wholly_old_or_wholly_new() -> Result<()> {
         Ok(())
     };
     shop.write(1)?;
-    shop.sh("starling service exec shop_web sh -c 'echo photo >/data/gone'")?;
+    // The name is in Latin-1.
+    shop.sh(r#"starling service exec shop_web sh -c 'echo photo >/data/gone$(printf "\351")'"#)?;
     shop.back_up()?;
     let first = now()?;
-    shop.sh("starling service exec shop_web rm /data/gone")?;
+    shop.sh("starling service exec shop_web sh -c 'rm /data/gone?'")?;
     has(&shop.deploy()?, "Backups are made each minute")?;
     shop.write(2)?;
     shop.back_up()?;
@@ -52,9 +53,11 @@ fn a_restore_ends_wholly_old_or_wholly_new() -> Result<()> {
     story.step(
         "one file comes back from the last backup that has it",
         || {
-            shop.sh("starling volume backup restore shop_uploads --path gone")?;
+            shop.sh(r"starling volume backup restore shop_uploads --path 'gone\xe9'")?;
             has(
-                &shop.sh("starling service exec shop_web cat /data/gone")?,
+                &shop.sh(
+                    r#"starling service exec shop_web sh -c 'cat /data/gone$(printf "\351")'"#,
+                )?,
                 "photo",
             )?;
             has(

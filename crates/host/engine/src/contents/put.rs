@@ -6,6 +6,7 @@ use super::walk::Node;
 use super::{FilesError, refuse_device};
 use crate::engine::Engine;
 use futures_util::future::BoxFuture;
+use notation::path::unescape;
 use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, renameat_with};
 use rustix::io::Errno;
 use sandbox::Owners;
@@ -67,7 +68,7 @@ impl Engine {
 
     /// A mount of a subpath would stay on the replaced directory, and its writes with it. One on top of it would end.
     fn check_not_mounted(&self, name: &str, path: &str) -> Result<(), FilesError> {
-        let path = notation::path::absolute("/", path);
+        let path = notation::path::absolute("/", &String::from_utf8_lossy(&unescape(path)));
         for view in self.list().iter().filter(|it| it.state.is_up()) {
             let (config, targets) = (&view.record.config, mount_points(view.state.pid)?);
             let is_affected = |at: &Path, subpath: &str| {
@@ -120,7 +121,7 @@ fn mount_points(pid: impl std::fmt::Display) -> io::Result<Vec<PathBuf>> {
     })))
 }
 
-/// A name in an open directory of a volume.
+/// A name in an open directory of a volume. Its texts are escaped as in a backup's list of files.
 struct NameInVolume {
     directory: Node,
     /// The directory's path in the volume, with a final slash unless it is empty.
@@ -138,12 +139,16 @@ impl NameInVolume {
             return Err(FilesError::Invalid(text.into()));
         };
         if content == PathContent::Directory && !parts.is_empty() {
-            crate::volumes::subpath::create(root, &parts.join("/"))?;
+            let above = String::from_utf8(unescape(&parts.join("/")));
+            let text =
+                "only the last name in the path of an import may have bytes that are not UTF-8";
+            let above = above.map_err(|_| FilesError::Invalid(text.into()))?;
+            crate::volumes::subpath::create(root, &above)?;
         }
         let (mut directory, mut above) = (Node::of_host(root)?, String::new());
         for part in parts {
             above += part;
-            directory = match Node::at(&directory.fd, part.as_bytes())? {
+            directory = match Node::at(&directory.fd, &unescape(part))? {
                 Some(node) if node.kind().is_dir() => node,
                 Some(_) => {
                     return Err(FilesError::Conflict(format!(
@@ -182,7 +187,7 @@ impl NameInVolume {
         check: impl FnOnce() -> Result<(), FilesError>,
     ) -> Result<Option<String>, FilesError> {
         let directory = &self.directory.fd;
-        let present = Node::at(directory, self.name.as_bytes())?;
+        let present = Node::at(directory, &unescape(&self.name))?;
         let is_free = match &present {
             Some(it) if self.content == PathContent::Directory => is_empty_directory(it)?,
             present => present.is_none(),
@@ -216,11 +221,18 @@ impl NameInVolume {
         unique: &str,
     ) -> Result<Option<String>, FilesError> {
         let (directory, name) = (&self.directory.fd, self.name.as_str());
-        let move_to =
-            |to: &str| renameat_with(&staging.fd, ENTRY, directory, to, RenameFlags::NOREPLACE);
+        let move_to = |to: &str| {
+            renameat_with(
+                &staging.fd,
+                ENTRY,
+                directory,
+                unescape(to),
+                RenameFlags::NOREPLACE,
+            )
+        };
         if self.content == PathContent::Directory {
             // This fails for all but an empty directory.
-            rustix::fs::unlinkat(directory, name, AtFlags::REMOVEDIR).ok();
+            rustix::fs::unlinkat(directory, unescape(name), AtFlags::REMOVEDIR).ok();
         }
         match move_to(name) {
             Ok(()) => return Ok(None),
@@ -232,9 +244,9 @@ impl NameInVolume {
         move_to(&kept)?;
         match renameat_with(
             directory,
-            kept.as_str(),
+            unescape(&kept),
             directory,
-            name,
+            unescape(name),
             RenameFlags::EXCHANGE,
         ) {
             Ok(()) => Ok(Some(format!("{}{kept}", self.above))),
@@ -290,6 +302,7 @@ fn unpack(tar: &mut dyn Read, staging: &Node, content: PathContent) -> Result<()
 mod tests {
     use super::*;
     use std::fs;
+    use std::os::unix::ffi::OsStringExt;
     use std::os::unix::fs::{MetadataExt, symlink};
 
     fn archive(content: &str) -> Vec<u8> {
@@ -333,6 +346,22 @@ mod tests {
         }
         assert!(import("file", &archive("one")).is_err());
         assert_eq!(names(root), 3);
+    }
+
+    #[test]
+    fn names_that_are_not_utf_8_are_escaped() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |path: &str| {
+            root.path()
+                .join(std::ffi::OsString::from_vec(unescape(path)))
+        };
+        let path = r"\xff/caf\xe9";
+        fs::create_dir(at(r"\xff")).unwrap();
+        assert_eq!(put(root.path(), path, &archive("one"), false), Ok(None));
+        assert!(put(root.path(), path, &archive("two"), false).is_err());
+        let kept = put(root.path(), path, &archive("two"), true).unwrap();
+        assert_eq!(fs::read(at(&kept.unwrap())).unwrap(), b"one");
+        assert_eq!(fs::read(at(path)).unwrap(), b"two");
     }
 
     #[test]

@@ -23,6 +23,11 @@ const END_BYTES: usize = 1024;
 /// The most entries in a list of files. The list must fit into one frame even if each name has to be escaped.
 const MAX_LISTED: usize = 25_000;
 
+fn names(path: &str) -> Vec<Vec<u8>> {
+    let parts = path.split('/').filter(|name| !matches!(*name, "" | "."));
+    parts.map(notation::path::unescape).collect()
+}
+
 /// The node at a path below the backup's root.
 fn find(session: &'static Session, id: &str, path: &str) -> Result<(Blobs, Node)> {
     let (repository, files) = open(session, Purpose::Restore)?;
@@ -37,7 +42,7 @@ fn find(session: &'static Session, id: &str, path: &str) -> Result<(Blobs, Node)
         let text = format!("the snapshot {id} was not made by Starling: restore it with restic");
         return Err(Error::other(text));
     };
-    for name in path.split('/').filter(|name| !matches!(*name, "" | ".")) {
+    for name in names(path) {
         let entries = if node.is_dir() {
             blobs.tree(node.subtree)?.nodes
         } else {
@@ -53,7 +58,7 @@ fn find(session: &'static Session, id: &str, path: &str) -> Result<(Blobs, Node)
         };
         node = entries
             .into_iter()
-            .find(|entry| entry.name().as_bytes() == name.as_bytes())
+            .find(|entry| entry.name().as_bytes() == name)
             .ok_or_else(missing)?;
     }
     Ok((blobs, node))
@@ -70,7 +75,7 @@ pub(super) fn search(
     snapshots::all_beside(session, &mut all)?;
     let repository = repository.to_indexed().map_err(damage(session))?;
     let blobs = Blobs::new(session, repository, files);
-    let names = Vec::from_iter(path.split('/').filter(|name| !matches!(*name, "" | ".")));
+    let names = names(path);
     let mut searched = std::collections::BTreeSet::new();
     'backups: for (id, snapshot) in ids.iter().filter_map(|id| all.get_key_value(id)) {
         let mut node = blobs.tree(Some(snapshot.tree))?.nodes.pop();
@@ -82,7 +87,7 @@ pub(super) fn search(
                 continue 'backups;
             };
             let mut entries = blobs.tree(Some(tree))?.nodes.into_iter();
-            node = entries.find(|it| it.name().as_bytes() == name.as_bytes());
+            node = entries.find(|it| it.name().as_bytes() == name);
         }
         if node.is_some() {
             return Ok(snapshots::backup_of(id, snapshot));
@@ -108,7 +113,7 @@ pub(super) fn list(session: &'static Session, id: &str, path: &str) -> Result<(V
         vec![node]
     };
     let files = nodes.iter().take(MAX_LISTED).map(|node| File {
-        name: node.name().to_string_lossy().into(),
+        name: notation::path::escape(node.name().as_bytes()),
         kind: kind_of(node).into(),
         size: node.meta.size,
         modified: node.meta.mtime.unwrap_or_default().as_second(),
