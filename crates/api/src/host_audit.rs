@@ -1,9 +1,10 @@
 //! This host's audit log: files of JSON lines.
 //!
-//! Each user has one file for admitted requests and one for refused ones, so no flood of requests displaces another
-//! user's records. Nothing is synced: a record survives the daemon's death, but not always a power loss.
+//! Each user has one file for admitted requests, one for refused ones and one for forwarded connections, so no flood of
+//! requests displaces other records. Nothing is synced: a record survives the daemon's death, but not always a power loss.
 
 use api_types::audit::AuditRecord;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
@@ -13,15 +14,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, oneshot};
+use tokio::time::Instant;
 
 /// The size in bytes at which a file replaces its predecessor: about 7,000 records.
 const FILE_BYTES: u64 = 1 << 20;
-/// The number of files, so that those of removed users do not accumulate. A user has at most four.
+/// The number of files, so that those of removed users do not accumulate. A user has at most six.
 const MAX_FILES: usize = 256;
 /// How long a request waits for its record. A stalled disk must not keep an operator from repairing the cluster.
 const DISK_WAIT: Duration = Duration::from_secs(1);
 /// The records that may wait for a stalled disk: about a megabyte.
 const MAX_QUEUED: usize = 4096;
+/// The action of a connection to a task's port. A browser makes many of them each second.
+pub(crate) const FORWARD: &str = "container.forward";
+/// For this long, one record in the cluster's log stands for all of a user's connections to a task's port. A forward that
+/// is busy all day then takes 24 records.
+const FORWARD_PERIOD: Duration = Duration::from_secs(3600);
+/// The number of such records that a host remembers. Beyond it, each connection gets a record.
+const MAX_FORWARDS: usize = 1024;
 
 /// The audit log of this host. Cheap to clone.
 #[derive(Clone)]
@@ -31,6 +40,8 @@ pub struct HostAudit {
     refusals: Arc<Semaphore>,
     /// The records for the next write. Whoever adds the first one starts that write.
     queue: Arc<std::sync::Mutex<Vec<Queued>>>,
+    /// When the cluster's log last got a forwarded connection, by user and object.
+    forwards: Arc<std::sync::Mutex<BTreeMap<(String, String), Instant>>>,
 }
 
 struct Queued {
@@ -47,7 +58,31 @@ impl HostAudit {
             dir: Arc::new(Mutex::new(dir)),
             refusals: Arc::new(Semaphore::new(1)),
             queue: Arc::default(),
+            forwards: Arc::default(),
         }
+    }
+
+    /// Runs `record`, which adds a forwarded connection to the cluster's log, unless it has succeeded recently.
+    pub(crate) async fn record_forward<E>(
+        &self,
+        (user, object): (&str, &str),
+        record: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), E> {
+        let key = (user.to_owned(), object.to_owned());
+        let is_recent = |at: &Instant| at.elapsed() < FORWARD_PERIOD;
+        if isolation::lock(&self.forwards)
+            .get(&key)
+            .is_some_and(is_recent)
+        {
+            return Ok(());
+        }
+        record.await?;
+        let mut forwards = isolation::lock(&self.forwards);
+        forwards.retain(|_, at| is_recent(at));
+        if forwards.len() < MAX_FORWARDS {
+            forwards.insert(key, Instant::now());
+        }
+        Ok(())
     }
 
     /// Appends a record to the files of `owner`. If that fails, the daemon's log gets the record and the request goes
@@ -59,7 +94,7 @@ impl HostAudit {
         };
         let (_done, done) = oneshot::channel();
         let queued = Queued {
-            file: file_name(owner, record.refused),
+            file: file_name(owner, record),
             record: record.clone(),
             _done,
         };
@@ -129,9 +164,13 @@ fn lost(error: &dyn Display, record: &AuditRecord) {
     tracing::warn!(%error, ?record, "cannot write an audit record");
 }
 
-fn file_name(owner: &str, refused: bool) -> String {
+fn file_name(owner: &str, record: &AuditRecord) -> String {
     let owner = owner.replace('/', "%");
-    let kind = if refused { "refused" } else { "admitted" };
+    let kind = match record.action.as_str() {
+        _ if record.refused => "refused",
+        FORWARD => "forwarded",
+        _ => "admitted",
+    };
     format!("{kind}-{owner}.jsonl")
 }
 
@@ -246,14 +285,43 @@ mod tests {
         let records = Vec::from_iter((0..6).map(|number| record(user(number), false, number)));
         future::join_all(records.iter().map(|it| log.append(&it.user, it))).await;
         assert!(log.read(|_| true).await.unwrap() == records);
-        let of_ann = fs::read_to_string(dir.path().join(file_name("ann", false))).unwrap();
+        let of_ann = fs::read_to_string(dir.path().join("admitted-ann.jsonl")).unwrap();
         assert!(of_ann.lines().count() == 3 && !of_ann.contains("bob"));
+    }
+
+    #[tokio::test]
+    async fn a_busy_forward_displaces_none_of_its_users_other_records() {
+        let dir = tempfile::tempdir().unwrap();
+        let (log, kept) = (HostAudit::new(dir.path().into()), record("ann", false, 1));
+        log.append("ann", &kept).await;
+        for number in 2..300 {
+            let mut forward = record("ann", false, number);
+            forward.action = FORWARD.into();
+            log.append("ann", &forward).await;
+        }
+        assert!(log.read(|_| true).await.unwrap()[0] == kept);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_stored_record_stands_for_later_connections() {
+        let log = HostAudit::new(PathBuf::new());
+        let needs_record = async |key| log.record_forward(key, future::err(())).await.is_err();
+        let key = ("ann", "web.1:80");
+        assert!(needs_record(key).await && needs_record(key).await);
+        assert_eq!(
+            log.record_forward(key, future::ok::<_, ()>(())).await,
+            Ok(())
+        );
+        assert!(!needs_record(key).await);
+        assert!(needs_record(("bob", key.1)).await && needs_record((key.0, "web.1:81")).await);
+        tokio::time::advance(FORWARD_PERIOD).await;
+        assert!(needs_record(key).await);
     }
 
     #[tokio::test]
     async fn a_cut_line_costs_only_itself() {
         let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join(file_name("ann", false)), "{\"Time\":\"20").unwrap();
+        fs::write(dir.path().join("admitted-ann.jsonl"), "{\"Time\":\"20").unwrap();
         let log = HostAudit::new(dir.path().into());
         log.append("ann", &record("ann", false, 1)).await;
         assert!(log.read(|_| true).await.unwrap() == [record("ann", false, 1)]);

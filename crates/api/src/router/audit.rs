@@ -6,6 +6,7 @@
 use super::Call;
 use super::route::{Action, Resource, Route};
 use crate::events::{AUDIT, event};
+use crate::host_audit::FORWARD;
 use crate::routes::node_engine::Target;
 use crate::routes::port_forward;
 use crate::{Api, ApiError, Peer};
@@ -31,7 +32,7 @@ const KEY_READS: [&str; 2] = ["swarm.unlock_key", "swarm.backup"];
 /// Requests that reach the processes or the files of a container.
 const CONTAINER_ACCESS: [&str; 8] = [
     "task.attach",
-    "container.forward",
+    FORWARD,
     "container.exec",
     "container.attach",
     "container.attach_ws",
@@ -217,11 +218,14 @@ pub(crate) async fn forwarded(
     let task = tasks.find(|task| {
         task.id.as_str() == id || task.status.container.as_ref().is_some_and(|it| it.id == id)
     });
-    let mut object = task.map_or(id, |task| task.name());
-    if let Some(port) = port_forward::port_of(uri).filter(|_| route.name == "container.forward") {
-        object = format!("{object}:{port}");
-    }
-    record_in_cluster(api, route.name, &object).await
+    let object = task.map_or(id, |task| task.name());
+    let Some(port) = port_forward::port_of(uri).filter(|_| route.name == FORWARD) else {
+        return record_in_cluster(api, route.name, &object).await;
+    };
+    let object = object_name(&format!("{object}:{port}"));
+    let record = record_in_cluster(api, FORWARD, &object);
+    let key = (api.actor.name.as_str(), object.as_str());
+    api.audit.record_forward(key, record).await
 }
 
 async fn record_in_cluster(api: &Api, action: &str, object: &str) -> Result<(), ApiError> {
