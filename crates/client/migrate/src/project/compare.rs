@@ -8,6 +8,7 @@ use crate::decide::archive::Member;
 use crate::decide::volumes::is_anonymous;
 use crate::report::{Level, Report};
 use api_types::container::{Config, Container, Summary};
+use api_types::image::ImageConfig;
 use api_types::service::ServiceSpec;
 use api_types::stack_record::RecordedFile;
 use api_types::task::ContainerSpec;
@@ -56,8 +57,10 @@ pub(super) struct Original {
     pub(super) details: Container,
     /// The name of its image in a deploy.
     pub(super) image: String,
-    /// The variables of that image; absent if it is gone.
-    pub(super) image_env: Option<Vec<String>>,
+    /// The defaults of that image; absent if it is gone.
+    pub(super) image_config: Option<ImageConfig>,
+    /// Whether that name now means another image in its registry.
+    pub(super) tag_has_moved: bool,
     /// Those of its processes.
     pub(super) users: BTreeSet<User>,
     /// The names of the containers on its networks that are not of the project.
@@ -128,25 +131,41 @@ impl Original {
             let text = format!("it runs the image {was}, and would get {is}: {cure}");
             to.fails("image", &text);
         }
-        let will = variables(self.image_env.iter().flatten().chain(&new.env));
+        if self.tag_has_moved && !image.contains('@') {
+            let text = format!(
+                "it would get a newer {image}, which may not open the data, or upgrade it for good: write the digest that is shown for that image"
+            );
+            to.fails("image", &text);
+        }
+        let defaults = self.image_config.as_ref();
+        let will = variables(defaults.iter().flat_map(|it| &it.env).chain(&new.env));
         for (name, value) in variables(old.env.iter().flatten()) {
             // Docker's client adds its proxies, and a spec escapes braces.
             let is_implied = name == "PATH" || name.to_lowercase().ends_with("_proxy");
             let how = match will.get(name) {
                 Some(it) if *it != value && !value.contains("{{") => "have another value",
-                None if self.image_env.is_some() && !is_implied => "be missing",
+                None if defaults.is_some() && !is_implied => "be missing",
                 _ => continue,
             };
             to.fails(name, &format!("its variable {name} would {how}: {cure}"));
         }
         let was = [old.entrypoint, old.cmd].map(|it| it.unwrap_or_default().0);
         let is = [&new.command[..], &new.args].concat();
-        if !was.concat().ends_with(&is) {
+        let loses = |was: &[String], is: &[String], default: &[String]| {
+            is.is_empty() && !was.is_empty() && was != default
+        };
+        let loses_words = defaults.is_some_and(|it| {
+            loses(&was[0], &new.command, &it.entrypoint) || loses(&was[1], &new.args, &it.cmd)
+        });
+        if loses_words || !was.concat().ends_with(&is) {
             to.fails("command", &format!("it would run another command: {cure}"));
         }
-        if !new.user.is_empty() && new.user != old.user {
-            let text = format!("it would run as user {}, unlike today: {cure}", new.user);
-            to.fails("user", &text);
+        let user = match new.user.is_empty() {
+            true => defaults.map(|it| &it.user),
+            false => Some(&new.user),
+        };
+        if user.is_some_and(|it| *it != old.user) {
+            to.fails("user", &format!("it would run as another user: {cure}"));
         }
     }
 

@@ -47,8 +47,7 @@ impl Run<'_> {
                 continue;
             };
             let reference = reference.with_default_tag();
-            if reference.digest.is_some() || self.is_in_registry(&object, &reference, &image).await
-            {
+            if reference.digest.is_some() || self.is_in_registry(&name, &reference, &image).await {
                 self.session
                     .console
                     .line(format!("{object}: left to its registry"))?;
@@ -76,7 +75,8 @@ impl Run<'_> {
     }
 
     /// A deploy takes what a tag means in its registry by then. A later major version may not open the data.
-    async fn is_in_registry(&mut self, object: &str, reference: &Reference, image: &Image) -> bool {
+    async fn is_in_registry(&mut self, name: &str, reference: &Reference, image: &Image) -> bool {
+        let object = &format!("image {name}");
         let pulled = image
             .repo_digests
             .iter()
@@ -91,9 +91,12 @@ impl Run<'_> {
         let pin = format!("write 'image: {reference}@{digest}'");
         match &found {
             Ok(found) if digests.contains(&found.descriptor.digest) => {}
-            Ok(_) => self.report.add(Level::Step, object, format!(
-                "its tag now means another image than the one that wrote the data. To keep that one, {pin}"
-            )),
+            Ok(_) => {
+                self.moved_tags.insert(name.to_owned());
+                self.report.add(Level::Step, object, format!(
+                    "its tag now means another image than the one that wrote the data. To keep that one, {pin}"
+                ));
+            }
             Err(_) => self.report.add(Level::Note, object, format!(
                 "no registry has answered for it. If one answers the deploy, the tag may mean a newer image; to prevent that, {pin}"
             )),

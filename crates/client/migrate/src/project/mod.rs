@@ -37,7 +37,7 @@ use deploy::stack::{FileChoice, FirstDeploy};
 use layout::{Data, Origin};
 use notation::units::{human_duration, human_size};
 use old::Starts;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
@@ -56,6 +56,8 @@ struct Run<'a> {
     /// The files that the project was started with.
     started: FileChoice,
     is_rehearsed: bool,
+    /// The names of the project's images that now mean others in their registries.
+    moved_tags: BTreeSet<String>,
     /// By the names of the volumes.
     seen: BTreeMap<String, witness::Seen>,
     phase: Phase,
@@ -122,6 +124,7 @@ pub(crate) async fn run(session: &mut Session, args: &MigrateArgs, old: &Old) ->
         report: Report::default(),
         started: files::started_with(&old.project),
         is_rehearsed: false,
+        moved_tags: BTreeSet::new(),
         seen: BTreeMap::new(),
         phase: Phase::Preparing,
     };

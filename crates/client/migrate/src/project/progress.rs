@@ -1,5 +1,6 @@
 //! Decides what a new stack still lacks. No I/O.
 
+use api_types::network::Network;
 use api_types::routing::Route;
 use api_types::service::Service;
 use api_types::stack::StackProtection;
@@ -15,20 +16,40 @@ pub(super) struct Ports {
     pub(super) tcp: BTreeSet<u32>,
     /// Whether it publishes one that cannot be probed, such as for UDP.
     pub(super) has_other: bool,
+    /// Whether one is published in host mode.
+    has_host_mode: bool,
+    /// Whether it has the host's network, and so any port.
+    pub(super) has_host_network: bool,
 }
 
 impl Ports {
-    pub(super) fn of(service: &Service, routes: &[Route]) -> Ports {
+    pub(super) fn of(service: &Service, routes: &[Route], networks: &[Network]) -> Ports {
         let published = service.spec.endpoint_spec.iter().flat_map(|it| &it.ports);
         let (tcp, other): (Vec<_>, Vec<_>) =
             published.partition(|it| matches!(&*it.protocol, "" | "tcp"));
         let routed = routes.iter().filter(|it| it.service_id == service.id);
         let routed = routed.map(|it| u32::from(it.options.port));
         let all = tcp.iter().map(|it| it.target_port).chain(routed);
+        let is_host = |target: &str| {
+            target == "host"
+                || networks
+                    .iter()
+                    .any(|it| it.id == target && it.name == "host")
+        };
+        let mut attachments = service.spec.task_template.networks.iter();
         Ports {
+            has_host_mode: tcp.iter().chain(&other).any(|it| it.publish_mode == "host"),
+            has_host_network: attachments.any(|it| is_host(&it.target)),
             tcp: all.filter(|it| *it != 0).collect(),
             has_other: !other.is_empty(),
         }
+    }
+
+    /// Whether visitors can reach a task, or could, whatever its health check says.
+    pub(super) fn reach_before_health(&self, task: &Task) -> bool {
+        let container = task.status.container_status.as_ref();
+        (self.has_host_mode || self.has_host_network)
+            && container.is_some_and(|it| !it.container_id.is_empty())
     }
 
     pub(super) fn exist(&self) -> bool {
@@ -47,6 +68,7 @@ pub(super) fn lack(
     tasks: &[&Task],
     ports: &Ports,
     is_open: bool,
+    may_exit: bool,
 ) -> Option<String> {
     let (spec, serving) = (&service.spec, tasks.iter().filter(|it| serves(it)).count());
     if (spec.starling.as_ref()).is_some_and(|it| it.stopped.value().is_some()) {
@@ -54,7 +76,7 @@ pub(super) fn lack(
     }
     let replicated = spec.mode.replicated.as_ref();
     let wanted = replicated.and_then(|it| it.replicas).unwrap_or(1);
-    let has_completed = tasks.iter().any(|it| it.status.state == "complete");
+    let has_completed = may_exit && tasks.iter().any(|it| it.status.state == "complete");
     if wanted == 0 || spec.schedule().is_some() || (has_completed && !ports.exist()) {
         return None;
     }

@@ -176,9 +176,11 @@ impl<'a> Run<'a> {
             let near = (others.iter()).filter(|it| !networks(it).is_disjoint(&networks(summary)));
             let names = near.flat_map(|it| [name_of(it), service_of(it)]);
             let names = names.filter(|it| !it.is_empty() && !newest.contains_key(it));
+            let name = image_name(&old.project.name, summary, &details);
             all.push(Original {
-                image: image_name(&old.project.name, summary, &details),
-                image_env: image.map(|it| it.config.unwrap_or_default().env),
+                tag_has_moved: self.moved_tags.contains(&name),
+                image: name,
+                image_config: image.map(|it| it.config.unwrap_or_default()),
                 users: old.users(summary).await,
                 neighbours: names.map(str::to_owned).collect(),
                 summary: (*summary).clone(),

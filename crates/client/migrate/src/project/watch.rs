@@ -2,9 +2,11 @@
 //!
 //! The old project runs again only if the stack has served nobody, and none of its tasks is left.
 
+use super::layout::{is_up, service_of};
 use super::progress::{self, Ports};
 use super::{Phase, Run, Step, duration, interrupted};
 use api_types::Filters;
+use api_types::network::Network;
 use api_types::routing::Route;
 use api_types::service::Service;
 use api_types::task::{Task, ended};
@@ -12,7 +14,7 @@ use api_types::volume::VolumeList;
 use client::{Error, Result, escape};
 use commands::service::progress::last_lines_of_task;
 use commands::service::{RunArgs, ServiceCommand};
-use compose::stack::NAMESPACE;
+use compose::stack::{NAMESPACE, service_name};
 use console::session::Session;
 use console::wait::poll;
 use deploy::stack::FirstDeploy;
@@ -42,6 +44,8 @@ async fn parts<T: DeserializeOwned>(session: &Session, path: &str, stack: &str) 
 /// What the stack has done so far.
 #[derive(Default)]
 struct Observed {
+    /// The services whose containers ran on the old host. A task of theirs that exits has not done its work.
+    servers: BTreeSet<String>,
     has_ports: bool,
     /// Whether one of them has ever been open.
     has_opened: bool,
@@ -65,6 +69,7 @@ impl Observed {
         let services: Vec<Service> = parts(session, "/services", stack).await?;
         let tasks: Vec<Task> = parts(session, "/tasks", stack).await?;
         let routes: Vec<Route> = session.client.get("/routes", &[]).await?;
+        let networks: Vec<Network> = session.client.get("/networks", &[]).await?;
         if services.is_empty() {
             return Err(Error::Failed(format!(
                 "stack {stack} was removed meanwhile"
@@ -75,13 +80,19 @@ impl Observed {
         self.serving = serving.map(|it| it.id.clone()).collect();
         for service in &services {
             let own = Vec::from_iter(tasks.iter().filter(|it| it.service_id == service.id));
-            let (ports, mut is_open) = (Ports::of(service, &routes), false);
+            let (ports, mut is_open) = (Ports::of(service, &routes, &networks), false);
             self.has_ports |= ports.exist();
             for task in own.iter().filter(|it| progress::serves(it)) {
                 is_open = is_open || ports.has_other || self.accepts(session, task, &ports).await;
             }
             self.has_opened |= is_open;
-            if let Some(why) = progress::lack(service, &own, &ports, is_open) {
+            for task in own.iter().filter(|it| ports.reach_before_health(it)) {
+                let is_unknown = ports.has_other || ports.has_host_network;
+                self.has_opened =
+                    self.has_opened || is_unknown || self.accepts(session, task, &ports).await;
+            }
+            let may_exit = !self.servers.contains(&service.spec.name);
+            if let Some(why) = progress::lack(service, &own, &ports, is_open, may_exit) {
                 let telling =
                     (own.iter()).max_by_key(|it| (ended(&it.status.state), it.created_at));
                 let task = telling.map(|it| it.id.clone()).unwrap_or_default();
@@ -164,6 +175,8 @@ impl Run<'_> {
         );
         self.session.console.line(line)?;
         let (mut seen, mut steady) = (Observed::default(), None::<(BTreeSet<String>, Instant)>);
+        let running = self.old.project.containers.iter().filter(|it| is_up(it));
+        seen.servers = (running.map(|it| service_name(name, service_of(it)))).collect();
         let waited = poll(self.session, async |session: &mut Session| {
             seen.update(session, name).await?;
             steady.take_if(|it| it.0 != seen.serving || !seen.lacks.is_empty());
@@ -186,7 +199,7 @@ impl Run<'_> {
         });
         let waited = waited.await.map_err(|it| self.unknown(&it))?;
         let Some(since) = waited.ok_or(interrupted())? else {
-            return Err(self.give_up(&seen, own.map(|it| it.0)).await);
+            return Err(self.give_up(&mut seen, own.map(|it| it.0)).await);
         };
         let verb = if seen.has_ports { "answer" } else { "run" };
         let after = own.map(|it| format!(", {} after the stop", duration(since - it.1)));
@@ -208,9 +221,18 @@ impl Run<'_> {
             false => "but is not fully protected",
         };
         Ok(format!(
-            "Stack {name} runs, {state}. The project is stopped on {host}, and keeps its data.\nDeploy later releases with 'starling stack deploy --build {}'.",
-            super::files::deploy_flags(&self.args.stack.files_or(self.started.clone())) + name
+            "Stack {name} runs, {state}. The project is stopped on {host}, and keeps its data.\nDeploy later releases with '{}'.",
+            self.later_deploy()
         ))
+    }
+
+    /// The command that deploys the same files again.
+    fn later_deploy(&self) -> String {
+        let flags = super::files::deploy_flags(&self.args.stack.files_or(self.started.clone()));
+        format!(
+            "starling stack deploy --build {flags}{}",
+            self.old.project.name
+        )
     }
 
     async fn protection(&mut self) -> Result<BTreeSet<String>> {
@@ -239,7 +261,7 @@ impl Run<'_> {
     }
 
     /// Says what is wrong, and goes back if nobody can have reached the stack.
-    async fn give_up(&mut self, seen: &Observed, steps: Option<&[Step<'_>]>) -> Error {
+    async fn give_up(&mut self, seen: &mut Observed, steps: Option<&[Step<'_>]>) -> Error {
         let (name, host) = (&self.old.project.name, &self.old.info.name);
         let mut text = String::new();
         for (service, (why, task)) in &seen.lacks {
@@ -249,10 +271,13 @@ impl Run<'_> {
         if seen.lacks.is_empty() {
             text += "The stack's tasks keep restarting.\n";
         }
-        let may_return = seen.is_unreached() && !self.old.running().is_empty();
+        // A port may have opened while the logs were read.
+        let is_current = seen.update(self.session, name).await.is_ok();
+        let may_return = is_current && seen.is_unreached() && !self.old.running().is_empty();
         let Some(steps) = steps.filter(|_| may_return) else {
             return Error::Failed(format!(
-                "{text}Stack {name} does not work yet. It stays as it is, and the project stays stopped on {host}. Correct the files, and run 'starling stack deploy {name}'"
+                "{text}Stack {name} does not work yet. It stays as it is, and the project stays stopped on {host}. Correct the files, and run '{}'",
+                self.later_deploy()
             ));
         };
         self.phase = Phase::Returning;

@@ -33,7 +33,8 @@ fn web() -> Original {
             "State": {"Running": true},
         })),
         image: "web:1".into(),
-        image_env: Some(vec!["LANG=C".into()]),
+        image_config: Some(parsed(json!({"Env": ["LANG=C"]}))),
+        tag_has_moved: false,
         users: [0, 33]
             .map(|uid| User {
                 uid,
@@ -97,6 +98,7 @@ fn each_difference_from_the_container_is_named() {
         ("~Env", json!(["KEY=hush2"]), "KEY"),
         ("~Env", json!([]), "KEY"),
         ("~Args", json!(["other"]), "command"),
+        ("~Args", json!([]), "command"),
         ("~User", json!("7"), "user"),
         ("~Hostname", json!("web"), "hostname"),
         ("~Mounts", json!([]), "/data"),
@@ -120,6 +122,25 @@ fn each_difference_from_the_container_is_named() {
     }
     let accepted = ["web:KEY".to_owned()];
     assert_eq!(compared(&web(), &[("~Env", json!([]))], &accepted), "");
+}
+
+#[test]
+fn what_the_checkout_omits_must_be_the_images() {
+    let (mut old, omitted) = (web(), [("~Args", json!([]))]);
+    let config = old.details.config.as_mut().unwrap();
+    (config.user, config.entrypoint) = ("7".into(), parsed(json!(["init"])));
+    assert_eq!(compared(&old, &[], &[]), "command user");
+    let image = json!({"Env": ["LANG=C"], "User": "7", "Entrypoint": ["init"], "Cmd": ["serve"]});
+    old.image_config = Some(parsed(image));
+    assert_eq!(compared(&old, &omitted, &[]), "");
+}
+
+#[test]
+fn a_tag_that_has_moved_needs_a_digest() {
+    let mut old = web();
+    old.tag_has_moved = true;
+    assert_eq!(compared(&old, &[], &[]), "");
+    assert_eq!(compared(&old, &[("~Image", json!("web:1"))], &[]), "image");
 }
 
 #[test]
@@ -161,7 +182,14 @@ fn a_service_works_once_its_tasks_run_and_a_port_is_open() {
     let why = |ports: Value, status: Value, is_open| {
         let service = parsed(json!({"ID": "a", "Spec": {"EndpointSpec": {"Ports": ports}}}));
         let task: Task = parsed(json!({"Status": status}));
-        lack(&service, &[&task], &Ports::of(&service, &[]), is_open).unwrap_or_default()
+        lack(
+            &service,
+            &[&task],
+            &Ports::of(&service, &[], &[]),
+            is_open,
+            true,
+        )
+        .unwrap_or_default()
     };
     let (port, none) = (|| json!([{"TargetPort": 80}]), || json!([]));
     let state = |state: &str| json!({"State": state, "Err": "exit 1"});
@@ -179,9 +207,32 @@ fn a_service_works_once_its_tasks_run_and_a_port_is_open() {
     let routes = [("a", 8000), ("a", 0), ("b", 1)];
     let routes = routes.map(|it| parsed(json!({"ServiceID": it.0, "Options": {"Port": it.1}})));
     assert_eq!(
-        Ports::of(&parsed(json!({"ID": "a"})), &routes).tcp,
+        Ports::of(&parsed(json!({"ID": "a"})), &routes, &[]).tcp,
         [8000].into()
     );
+    let ended: Task = parsed(json!({"Status": state("complete")}));
+    let server = lack(
+        &parsed(json!({})),
+        &[&ended],
+        &Ports::default(),
+        false,
+        false,
+    );
+    assert!(server.unwrap().contains("complete"));
+}
+
+#[test]
+fn a_hosts_ports_reach_a_task_that_is_not_healthy() {
+    let reach = |spec: Value, container: &str| {
+        let networks = [parsed(json!({"Id": "n1", "Name": "host"}))];
+        let status = json!({"State": "starting", "ContainerStatus": {"ContainerID": container}});
+        let ports = Ports::of(&parsed(json!({"Spec": spec})), &[], &networks);
+        ports.reach_before_health(&parsed(json!({"Status": status})))
+    };
+    let port = |mode| json!({"EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishMode": mode}]}});
+    let on = |network| json!({"TaskTemplate": {"Networks": [{"Target": network}]}});
+    assert!(reach(port("host"), "c") && reach(on("n1"), "c") && reach(on("host"), "c"));
+    assert!(!reach(port("ingress"), "c") && !reach(on("n2"), "c") && !reach(port("host"), ""));
 }
 
 #[test]
