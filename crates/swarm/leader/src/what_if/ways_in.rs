@@ -24,6 +24,10 @@ fn is_loopback(port: &Port) -> bool {
     port.address.is_some_and(|it| it.is_loopback())
 }
 
+fn is_public(service: &Service) -> bool {
+    !service.spec.routes.is_empty() || ports(service).any(|it| !is_loopback(it))
+}
+
 /// Whether it has the socket through which a proxy reads its host's containers.
 fn reads_containers(service: &Service) -> bool {
     let mut mounts = service.spec.task.container.mounts.iter();
@@ -60,9 +64,7 @@ impl<'a> Proxies<'a> {
         let all = view.services().map(AsRef::as_ref);
         let (services, others): (Vec<&Service>, _) =
             (all.filter(|it: &&Service| !it.is_idle())).partition(|it| reads_containers(it));
-        let is_public =
-            |it: &&Service| !it.spec.routes.is_empty() || ports(it).any(|it| !is_loopback(it));
-        let public = others.into_iter().filter(is_public);
+        let public = others.into_iter().filter(|it| is_public(it));
         Proxies {
             services,
             reachable: (public.filter_map(|it| model::stack::of(&it.spec.labels))).collect(),
@@ -100,7 +102,7 @@ impl Loss<'_> {
             let port = ports(service).find(|it| is_loopback(it))?;
             let (address, number) = (port.address?, port.published);
             let address = std::net::SocketAddr::new(address, number);
-            (was_only_here() && !proxies.services.iter().any(is_own))
+            (was_only_here() && !(proxies.services.iter()).any(|it| is_own(it) && is_public(it)))
                 .then(|| format!("its stack is reached only at {address} of this host"))?
         };
         let (name, kind) = (&service.spec.name, EffectKind::Service);

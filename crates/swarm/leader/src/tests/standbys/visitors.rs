@@ -53,6 +53,8 @@ fn a_port_on_a_hosts_loopback_needs_a_person_if_it_is_the_only_way_in() {
         needs_person(&[local(), member("db", "data")]),
         "admin: its stack is reached only at 127.0.0.1:8080 of this host"
     );
+    let with_socket = binding(&local(), "/var/run/docker.sock");
+    assert!(needs_person(&[with_socket]).contains("only at 127.0.0.1:8080"));
     let public = publishing(member("web", ""), 8000, None);
     assert_eq!(needs_person(&[local(), public]), "");
     let mut with_route = member("web", "");
@@ -143,7 +145,10 @@ fn the_callers_on_a_host_without_a_daemon_follow_a_failover() {
         host_wait: Some(HostWait::Forever),
         ..member("waits", "")
     };
+    let mut on_share = binding(&member("share", ""), "/nfs");
+    (on_share.labels).insert("starling.mounts.shared".into(), "/nfs".into());
     let specs = [
+        on(on_share, "back"),
         on(member("db", "data"), "back"),
         on(member("web", ""), "back front"),
         on(member("proxy", ""), "front"),
@@ -167,10 +172,10 @@ fn the_callers_on_a_host_without_a_daemon_follow_a_failover() {
         s.pass(15);
         s.leave(Away::Daemon);
         s.lose("a", 10);
-        let all = "db web proxy apart waits files";
-        assert_eq!(s.hosts(all), "a a a a a a", "nothing has moved yet");
+        let all = "db web proxy apart waits files share";
+        assert_eq!(s.hosts(all), "a a a a a a a", "nothing has moved yet");
         s.pass(12);
         assert_eq!(s.h.state("a"), NodeState::Disconnected);
-        assert_eq!(s.hosts(all).replace('c', "b"), "b b b a a a");
+        assert_eq!(s.hosts(all).replace('c', "b"), "b b b a a a a");
     }
 }

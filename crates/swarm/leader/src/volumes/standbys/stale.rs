@@ -32,21 +32,17 @@ fn networks<'a>(view: &'a Store, task: &'a Task) -> impl Iterator<Item = &'a Net
     all.filter(|id| view.network(id).is_some_and(|it| !it.spec.ingress))
 }
 
-/// Whether a lost host's task would start again elsewhere at once, and leave no data behind.
+/// Whether a lost host's task would start again elsewhere at once, and leave no data behind. It keeps running beside its
+/// successor, so it must not write to a share either.
 fn may_leave(view: &Store, task: &Task) -> bool {
     view.service(&task.service).is_some_and(|service| {
         let (spec, declared) = (&service.spec, Declared::of(&service.spec.labels));
         let mut written = task.spec.container.mounts.iter().filter(|it| !it.read_only);
-        let is_global = spec.mode.is_global();
         !spec.mode.is_job()
+            && !spec.mode.is_global()
             && spec.host_wait.is_none()
             && view.claims_held_by(task).is_empty()
-            && written.all(|it| {
-                matches!(
-                    declared.storage(it, is_global),
-                    Storage::Nothing | Storage::Shared
-                )
-            })
+            && written.all(|it| matches!(declared.storage(it, false), Storage::Nothing))
     })
 }
 
