@@ -196,11 +196,15 @@ impl Tasks {
             let found = self.engine.volume(&mount.source);
             found.is_ok_and(|it| it.volume.labels.contains_key(MIGRATED_LABEL))
         };
-        let mut written = task.spec.written_data();
-        if (!task.initializes || written.all(is_migrated))
-            && let Some(id) = self.index.borrow().get(&task.id)
-        {
-            self.engine.probe_early(id);
+        let Some(ContainerView { record, .. }) = self.find(&task.id) else {
+            return;
+        };
+        let has_new_volume =
+            record.config.mounts.iter().any(
+                |it| matches!(&it.kind, engine::MountKind::Volume(volume) if volume.anonymous),
+            );
+        if !has_new_volume && (!task.initializes || task.spec.written_data().all(is_migrated)) {
+            self.engine.probe_early(&record.id);
         }
     }
 
