@@ -17,6 +17,8 @@ pub(crate) struct Definitions<'a> {
     /// Traefik calls them services.
     pub(crate) balancers: Named<'a>,
     pub(crate) middlewares: Named<'a>,
+    /// The end of the names of the secrets for `basicAuth`.
+    pub(crate) secret_suffix: &'a str,
     /// The bytes of settings that routes have read.
     read: Cell<usize>,
 }

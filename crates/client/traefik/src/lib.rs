@@ -105,8 +105,17 @@ fn yaml((key, value): &(String, String)) -> String {
 
 /// Translates the services that need it, by name. Pass the others too, since their labels may define middlewares.
 pub fn translate<'a>(services: &[Service<'a>]) -> BTreeMap<&'a str, Translation> {
+    translate_with_suffix(services, "")
+}
+
+/// Like [`translate`], with `secret_suffix` after the name of each secret for `basicAuth`.
+pub fn translate_with_suffix<'a>(
+    services: &[Service<'a>],
+    secret_suffix: &str,
+) -> BTreeMap<&'a str, Translation> {
     let mut all = Vec::from_iter(services.iter().map(|_| Translation::default()));
-    let definitions = labels::Definitions::read(services, &mut all);
+    let mut definitions = labels::Definitions::read(services, &mut all);
+    definitions.secret_suffix = secret_suffix;
     // Any router may restrict another's requests, so a part of them cannot be translated.
     let mut routes = router::routes(&definitions).unwrap_or_else(|| {
         let why = format!("the labels make more than {MAX_ALL_ROUTES} routes, or are too large to translate: use wildcards");

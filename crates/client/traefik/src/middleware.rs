@@ -94,7 +94,7 @@ fn apply(
         "addprefix" => paths::add(route, value("prefix"))?,
         "basicauth" => {
             only("users,usersfile,realm,removeheader,headerfield")?;
-            basic_auth(route, name, &settings)?;
+            basic_auth(route, name, all.secret_suffix, &settings)?;
         }
         "forwardauth" => {
             only("address,authresponseheaders,trustforwardheader,maxresponsebodysize")?;
@@ -179,10 +179,15 @@ fn rate(route: &mut Route, settings: &Settings) -> Result<(), String> {
     route.set("burst", burst)
 }
 
-fn basic_auth(route: &mut Route, name: &str, settings: &Settings) -> Result<(), String> {
+fn basic_auth(
+    route: &mut Route,
+    name: &str,
+    suffix: &str,
+    settings: &Settings,
+) -> Result<(), String> {
     ensure(!route.has(&["forward-auth"]), ONE_LOGIN)?;
     let name = name.split('@').next().unwrap_or(name);
-    let secret = format!("htpasswd-{name}");
+    let secret = format!("htpasswd-{name}{suffix}");
     let is_name = is_made_of(name, "-_") && !name.ends_with(['-', '_']);
     ensure(
         is_name && secret.len() <= MAX_SECRET_BYTES,

@@ -111,6 +111,18 @@ fn has_name_of_file(path: &str) -> bool {
     name == ".env" || name.ends_with("file") || ending.is_some_and(|(_, it)| is_word(it))
 }
 
+/// Also takes names such as `db.sqlite3` and `.htpasswd`, for where a wrong "yes" only asks for `--empty`.
+fn may_name_file(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or_default();
+    has_name_of_file(path)
+        || name
+            .rsplit_once('.')
+            .is_some_and(|(stem, ending)| match stem {
+                "" => ending.starts_with("ht") || ending.ends_with("rc"),
+                _ => ending != "d" && ending.starts_with(char::is_alphabetic),
+            })
+}
+
 impl Binds<'_, '_> {
     fn kind(&self, place: &BindSource) -> Result<Option<FileKind>, String> {
         Ok(self.checkout.stat(&place.path, true)?.map(|(kind, _)| kind))
@@ -124,8 +136,8 @@ impl Binds<'_, '_> {
     fn may_be_file(&self, mount: &Mount, place: &BindSource) -> bool {
         let is_program = ["/bin", "/sbin"].map(|it| join(&place.path, "..").ends_with(it));
         !self.may_be_empty(place)
-            && (looks_like_file(place)
-                || has_name_of_file(&mount.target)
+            && (may_name_file(&place.path)
+                || may_name_file(&mount.target)
                 || is_program.contains(&true)
                 || self.kind(place) == Ok(Some(FileKind::File)))
     }

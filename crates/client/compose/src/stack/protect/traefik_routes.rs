@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::network::Network;
 use api_types::routing::{ROUTE_LABEL, route_name};
 use api_types::service::{Service, ServiceSpec};
-use notation::text::printable;
+use notation::text::{hex, printable};
+use sha2::{Digest, Sha256};
 use traefik::Translation;
 
 use super::options::remembered;
@@ -17,6 +18,8 @@ use crate::{Project, Texts, Warning, routes};
 pub(super) const REMEMBERED: &str = "starling.stack.traefik-routes";
 /// The beginning of the names of the routes that the option adds.
 const NAME: &str = "traefik-";
+/// The bytes of the digest in the name of a secret for `basicAuth`, which leave room for the middleware's name.
+const SUFFIX_BYTES: usize = 6;
 
 /// The value of `--traefik-routes`, or else the one that the stack remembers.
 pub fn traefik_routes(flag: Option<bool>, project: &Project, deployed: &[Service]) -> Option<bool> {
@@ -103,6 +106,8 @@ pub(super) fn translate(
         let key = key_of(project, spec);
         let (service, stack) = (&project.services[key], &stack.name);
         let mut labels = labels(service);
+        // A written route replaces only the translation of its own URL.
+        labels.retain(|key, _| route_name(key).is_none());
         labels.insert(NAMESPACE.into(), stack.clone());
         if let Some(port) = default_port(service, &spec.name, facts) {
             traefik::add_port(&mut labels, &format!("{key}-{stack}"), port);
@@ -117,7 +122,14 @@ pub(super) fn translate(
             aliases: networks.flat_map(|it| &it.aliases).collect(),
         }
     }));
-    let translated = traefik::translate(&services).into_iter();
+    // With another stack, or other users, the routes need another secret. Otherwise they would admit the old one's.
+    let settings = all.iter().flat_map(|it| &it.1);
+    let users =
+        BTreeSet::from_iter(settings.filter(|it| it.0.to_lowercase().contains(".basicauth.users")));
+    let users = users.iter().flat_map(|it| [it.0, it.1]).map(String::as_str);
+    let text = Vec::from_iter(users.chain([stack.name.as_str()])).join("\n");
+    let suffix = format!("-{}", hex(&Sha256::digest(text)[..SUFFIX_BYTES]));
+    let translated = traefik::translate_with_suffix(&services, &suffix).into_iter();
     translated.map(|it| (it.0.to_owned(), it.1)).collect()
 }
 
@@ -129,10 +141,18 @@ pub(super) fn add(
     warnings: &mut Vec<Warning>,
 ) -> Vec<Decision> {
     let (mut translations, mut rows) = (translate(stack, project, facts), Vec::new());
+    let written = stack.services.iter().flat_map(|it| routes::of(&it.labels));
+    let written = BTreeSet::from_iter(written.map(|it| routes::key(it.1)));
     for spec in &mut stack.services {
-        let Some(found) = translations.remove(&spec.name) else {
+        let Some(mut found) = translations.remove(&spec.name) else {
             continue;
         };
+        found
+            .routes
+            .retain(|it| !written.contains(&routes::key(&it.1)));
+        found
+            .withheld
+            .retain(|it| !written.contains(&routes::key(it)));
         let key = key_of(project, spec);
         let mut warn = |message: String| {
             let (about, message) = (format!("services.{key}.labels"), printable(&message));

@@ -60,6 +60,8 @@ fn a_file_neither_becomes_a_directory_nor_is_uploaded_unasked() {
     for (volumes, file) in [
         ("/srv/app.yml:/config", "/srv/app.yml"),
         ("/srv/settings:/app.yml", "/srv/settings"),
+        ("/srv/db.sqlite3:/db", "/srv/db.sqlite3"),
+        ("/srv/.htpasswd:/users", "/srv/.htpasswd"),
         ("/usr/bin/docker:/docker", "/usr/bin/docker"),
         ("/ann/keys:/keys", "/ann/keys"),
         ("/srv:/data, /srv/app.yml:/config", "/srv/app.yml"),

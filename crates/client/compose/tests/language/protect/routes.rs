@@ -49,6 +49,39 @@ fn labels_of_containers_become_routes_that_the_stack_remembers() {
 }
 
 #[test]
+fn a_written_route_replaces_only_the_translation_of_its_url() {
+    let admin = "'traefik.http.routers.admin.rule=Host(`a.org`) && PathPrefix(`/admin`)',
+        traefik.http.routers.admin.middlewares=office, M.office.ipallowlist.sourcerange=192.0.2.0/24";
+    let written = "deploy: {labels: {starling.route: 'https://a.org,port=80'}}";
+    let mut swarm = Swarm::with(&[]);
+    swarm.deploy(&labelled(admin, written), ON).unwrap();
+    assert_eq!(
+        routes(&swarm, "web"),
+        [
+            "https://a.org,port=80",
+            "https://a.org/admin,port=3000,allow=192.0.2.0/24"
+        ]
+    );
+}
+
+#[test]
+fn other_users_of_basic_auth_need_another_secret() {
+    let mut swarm = Swarm::with(&[]);
+    let mut deploy = |user: &str| {
+        let labels = format!("R.middlewares=login, 'M.login.basicAuth.users={user}:$$2y'");
+        swarm.deploy(&labelled(&labels, ""), ON).unwrap();
+        (
+            routes(&swarm, "web").concat(),
+            swarm.said.contains("secret create htpasswd-login-"),
+        )
+    };
+    let (first, again, other) = (deploy("ann"), deploy("ann"), deploy("bob"));
+    has(&first.0, "auth=htpasswd-login-");
+    assert!(first.0 == again.0 && first.0 != other.0);
+    assert_eq!([first.1, again.1, other.1], [true, false, true]);
+}
+
+#[test]
 fn a_route_leads_to_the_port_that_traefik_would_choose() {
     for (labels, keys, port) in [
         (
