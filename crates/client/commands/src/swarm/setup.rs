@@ -237,7 +237,7 @@ impl Setup<'_> {
             return Ok(());
         };
         if let Some(old) = &current.target
-            && (old.paused || place(old) != place(wanted))
+            && (old.paused || !current.status.uses_target || place(old) != place(wanted))
         {
             return refuse(
                 &format!("backups in {}", place(old)),
