@@ -81,7 +81,7 @@ impl Engine {
 
     /// Handles an exit reported by the supervisor, possibly a duplicate. Notifies all waiters and persists the exit
     /// before the supervisor may drop it. The caller holds `busy`.
-    pub(crate) async fn exited(&self, container: &Arc<Container>, exit: Exit) {
+    pub(crate) async fn exited(&self, container: &Arc<Container>, mut exit: Exit) {
         let run = exit.run;
         // The reply to its start may have gone to an earlier daemon.
         let started = Started {
@@ -91,6 +91,10 @@ impl Engine {
         };
         self.now_running(container, run, started);
         if container.state.borrow().is_in(run) {
+            // A program often exits at its first I/O error, before the daemon has noticed the server's end.
+            if exit.exit_code != 0 && exit.error.is_empty() {
+                exit.error = self.server_failure(container).await.unwrap_or_default();
+            }
             self.remember_cluster_networks(container).await;
             self.release(container).await;
             self.publish_exit(container, &exit);

@@ -5,6 +5,8 @@
 //! <directory>/mount    the volume, as containers get it
 //! <directory>/socket   one call for each connection
 //! <directory>/cover    the ID of the mount that makes the served directory read-only
+//! <directory>/log      the standard error of both processes
+//! <directory>/end      why the server has ended
 //! ```
 
 use crate::changes::{Changes, Mark};
@@ -71,6 +73,9 @@ pub struct Status {
     /// Whether a standby is far slower than the primary's disk.
     #[serde(default)]
     pub has_slow_standby: bool,
+    /// Whether changes have waited for standbys during most of the last minutes.
+    #[serde(default)]
+    pub mostly_waits: bool,
     /// How long the writers have waited, and for what.
     #[serde(default)]
     pub waits: Option<Waits>,
@@ -87,6 +92,9 @@ pub struct Waits {
     pub standby: Duration,
     /// The syncs that were sent to the standbys.
     pub round_trips: u64,
+    /// The other changes that have waited for them. Servers of 0.6.0 do not count these.
+    #[serde(default)]
+    pub changes: u64,
 }
 
 /// A line that answers [`Call::Flush`]. It is `None` while the flush goes on, and has the result at the end.
@@ -146,7 +154,7 @@ impl Server {
 
     fn start_with(&self, mut program: Command, content: &Path) -> io::Result<()> {
         disk::create_private_dir(&self.mountpoint())?;
-        let (output, writer) = io::pipe()?;
+        let ((output, writer), log) = (io::pipe()?, self.create_log()?);
         let mut said = String::new();
         let child = program
             .arg(crate::COMMAND)
@@ -154,7 +162,7 @@ impl Server {
             .current_dir("/")
             .stdin(Stdio::null())
             .stdout(writer)
-            .stderr(Stdio::null())
+            .stderr(log)
             .spawn();
         // The command holds the pipe's writing end, which would keep the read below from ending.
         drop(program);
@@ -221,10 +229,14 @@ impl Server {
         Ok(())
     }
 
-    fn call(&self, call: &Call) -> io::Result<UnixStream> {
+    pub(crate) fn connect(&self) -> io::Result<UnixStream> {
         // The whole path may be too long for a socket's address.
         let directory = File::open(&self.0)?;
-        let socket = UnixStream::connect(rooted::proc_path(&directory, SOCKET))?;
+        UnixStream::connect(rooted::proc_path(&directory, SOCKET))
+    }
+
+    fn call(&self, call: &Call) -> io::Result<UnixStream> {
+        let socket = self.connect()?;
         socket.set_read_timeout(Some(LINE_LIMIT))?;
         send(&socket, call).map(|()| socket)
     }

@@ -2,6 +2,7 @@
 
 mod requests;
 
+use crate::outbox::Kind;
 use crate::pool::Pool;
 use crate::tree::Tree;
 use crate::volume::{Editor, Volume, has_bit};
@@ -150,7 +151,9 @@ impl FileSystem {
         let result = as_user(request.uid().unwrap_or(0), || work(&mut editor));
         let awaited = editor.finish();
         self.volume
-            .after(awaited, request.pid(), move |_| reply.send(result));
+            .after(awaited, Kind::Change, request.pid(), move |_| {
+                reply.send(result)
+            });
     }
 
     fn make(&self, request: &Request, reply: ReplyEntry, mut new: NewFile<'_>, umask: u32) {
@@ -181,7 +184,7 @@ impl FileSystem {
         let job = move || match handle.sync(only_data) {
             Ok(()) => {
                 volume.note_sync(began.elapsed());
-                volume.after(number, thread, |is_confirmed| {
+                volume.after(number, Kind::Sync, thread, |is_confirmed| {
                     reply.send(if is_confirmed { Ok(()) } else { Err(Errno::IO) })
                 });
             }

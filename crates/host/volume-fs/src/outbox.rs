@@ -198,8 +198,10 @@ impl Outbox {
     /// Whether a change must wait for [its confirmation](Self::is_confirmed), as a sync always does. A disk would soon store a
     /// change even without a sync, so a listed standby must not fall far behind. A silent standby may be taking over, so
     /// changes then wait until it answers or the leader has removed it.
-    pub fn delays_changes(&self, now: Duration) -> bool {
-        self.replication().is_some_and(|it| it.each_write)
+    ///
+    /// A change that `precedes_commit` is of no use without a later change, which waits for both.
+    pub fn delays_changes(&self, now: Duration, precedes_commit: bool) -> bool {
+        (self.replication().is_some_and(|it| it.each_write) && !precedes_commit)
             || !self.all_awaited(|queue| queue.keeps_up(now))
     }
 

@@ -2,6 +2,7 @@
 //! frees all processes that wait for it. Neither needs the daemon, and each ends when the other does.
 
 use crate::control::{self, MOUNT, SOCKET};
+use crate::end::End;
 use crate::fuse::FileSystem;
 use crate::tree::{self, Handle};
 use crate::volume::Volume;
@@ -33,6 +34,8 @@ const HANG_PERIODS: u32 = 60;
 /// The periods after which the worker returns free memory to the kernel. Otherwise each thread would keep as much as it has
 /// ever queued.
 const TRIM_PERIODS: u64 = 10;
+/// How long the watchdog waits for a worker that has closed its device to exit, before it kills the worker.
+const EXIT_PATIENCE: Duration = Duration::from_millis(100);
 /// How long a worker waits for its predecessor's end.
 const LOCK_PATIENCE: Duration = Duration::from_secs(3);
 
@@ -43,17 +46,27 @@ pub fn main(args: &[OsString]) -> i32 {
         [directory, content, role] if role == WORKER => work(directory.as_ref(), content.as_ref()),
         _ => Err(io::Error::other("only the daemon runs this command")),
     };
-    // The daemon reads only the first line, so an error after the start is lost.
-    i32::from(
-        ran.map_err(|error| writeln!(io::stdout(), "{error}"))
-            .is_err(),
-    )
+    let Err(error) = ran else {
+        return 0;
+    };
+    // The daemon reads only the first line of the output, so an error after the start reaches it through the log.
+    let _ = writeln!(io::stderr(), "{error}");
+    let _ = writeln!(io::stdout(), "{error}");
+    1
 }
 
 pub(crate) fn random() -> io::Result<u64> {
     let mut bytes = [0; 8];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(u64::from_ne_bytes(bytes))
+}
+
+/// What the watchdog learns about the worker.
+enum Event {
+    Answered,
+    /// The FUSE connection has ended.
+    Disconnected,
+    Exited,
 }
 
 fn watch(directory: &Path, content: &Path) -> io::Result<()> {
@@ -70,28 +83,42 @@ fn watch(directory: &Path, content: &Path) -> io::Result<()> {
         .stdin(Stdio::null())
         .stdout(writer)
         .spawn()?;
-    let mut said = String::new();
-    BufReader::new(output).read_line(&mut said)?;
+    let (mut said, mut output) = (String::new(), BufReader::new(output));
+    output.read_line(&mut said)?;
     if said != "\n" {
         return Err(io::Error::other(said));
     }
     // The watchdog uses a descriptor of the mount, because a later server may be mounted at the same path.
     let mount = rustix::fs::open(directory.join(MOUNT), OFlags::PATH, Mode::empty())?;
+    let own_directory = File::open(directory)?;
     writeln!(io::stdout())?;
-    let ((answered, answers), probed) = (mpsc::channel(), mount.try_clone()?);
+    let ((sender, events), probed) = (mpsc::channel(), mount.try_clone()?);
+    let exited = sender.clone();
     thread::spawn(move || {
-        while rustix::fs::fstatfs(&probed).is_ok() && answered.send(()).is_ok() {
+        let _ = io::copy(&mut output, &mut io::sink());
+        exited.send(Event::Exited)
+    });
+    thread::spawn(move || {
+        while rustix::fs::fstatfs(&probed).is_ok() && sender.send(Event::Answered).is_ok() {
             thread::sleep(PERIOD);
         }
+        sender.send(Event::Disconnected)
     });
     let mut missed = 0;
-    while missed < HANG_PERIODS {
-        missed = match answers.recv_timeout(PERIOD) {
-            Ok(()) => 0,
-            Err(mpsc::RecvTimeoutError::Timeout) => missed + 1,
-            Err(mpsc::RecvTimeoutError::Disconnected) => break,
-        };
-    }
+    let end = loop {
+        match events.recv_timeout(PERIOD) {
+            Ok(Event::Answered) => missed = 0,
+            Ok(Event::Exited) => break End::of(worker.wait()?),
+            Ok(Event::Disconnected) => match events.recv_timeout(EXIT_PATIENCE) {
+                Ok(_) => break End::of(worker.wait()?),
+                Err(_) => break End::Unmounted,
+            },
+            Err(_) if missed + 1 == HANG_PERIODS => break End::Hung(PERIOD * HANG_PERIODS),
+            Err(_) => missed += 1,
+        }
+    };
+    // This comes first, because the unmount makes the containers fail. A full exec root must not keep them waiting.
+    let _ = end.write(&own_directory);
     // The unmount aborts the FUSE connection, even if the worker waits for a disk. It then fails as expected, because the mount
     // is in use.
     let _ = rustix::mount::unmount(rooted::proc_path(&mount, b""), UnmountFlags::FORCE);
@@ -144,7 +171,7 @@ fn work(directory: &Path, content: &Path) -> io::Result<()> {
             sandbox::trim_heap();
         }
     }
-    Ok(())
+    session.join().expect("a panic aborts")
 }
 
 /// Opens FUSE's device.

@@ -7,6 +7,8 @@ use crate::missed::Missed;
 use crate::outbox::{Kind, Order, Outbox};
 use crate::tree::{Handle, Tree};
 use crate::unsynced::Unsynced;
+use crate::wait_share::WaitShare;
+use crate::wal_frames::WalFrames;
 use crate::wire::{self, Change, Id, Name, NewFile, Record};
 use isolation::lock;
 use rustix::fs::FallocateFlags;
@@ -45,6 +47,7 @@ pub(crate) struct Files {
     /// One for each standby that does not know all names yet.
     pub(crate) listings: Vec<Listing>,
     pub(crate) tracker: Tracker,
+    frames: WalFrames,
 }
 
 pub(crate) struct Streams {
@@ -58,10 +61,13 @@ pub(crate) struct Streams {
     changes: u64,
     /// The totals of the waits that have ended.
     waits: Waits,
+    /// The waits of changes. Those of syncs are left out, because no setting avoids them.
+    share: WaitShare,
 }
 
 struct Waiter {
     number: u64,
+    kind: Kind,
     thread: u32,
     since: Duration,
     /// Answers the writer. The argument is false if the writer was killed before its record was confirmed.
@@ -73,6 +79,8 @@ pub(crate) struct Editor<'a> {
     pub(crate) volume: &'a Volume,
     pub(crate) files: MutexGuard<'a, Files>,
     last_number: Option<u64>,
+    /// Whether the request has made only a write that [precedes a commit](WalFrames::precedes_commit).
+    precedes_commit: bool,
 }
 
 impl Volume {
@@ -82,6 +90,7 @@ impl Volume {
                 tree: Tree::new(root)?,
                 listings: Vec::new(),
                 tracker: Tracker::new(server),
+                frames: WalFrames::default(),
             }),
             streams: Mutex::new(Streams {
                 outbox: Outbox::new(format!("{server:016x}")),
@@ -91,6 +100,7 @@ impl Volume {
                 unsynced: Unsynced::default(),
                 changes: 0,
                 waits: Waits::default(),
+                share: WaitShare::default(),
             }),
             queued: Condvar::new(),
             answered: Condvar::new(),
@@ -107,6 +117,7 @@ impl Volume {
             volume: self,
             files: lock(&self.files),
             last_number: None,
+            precedes_commit: false,
         }
     }
 
@@ -165,15 +176,18 @@ impl Volume {
     pub(crate) fn after(
         &self,
         number: Option<u64>,
+        kind: Kind,
         thread: u32,
         answer: impl FnOnce(bool) + Send + 'static,
     ) {
         if let Some(number) = number {
             let mut streams = lock(&self.streams);
+            streams.waits.changes += u64::from(kind == Kind::Change);
             if !streams.outbox.is_confirmed(number) {
                 return streams.waiters.push(Waiter {
                     since: self.now(),
                     number,
+                    kind,
                     thread,
                     answer: Box::new(answer),
                 });
@@ -189,12 +203,18 @@ impl Volume {
             outbox,
             waiters,
             waits,
+            share,
             ..
         } = &mut *streams;
         let now = self.now();
         let result = change(outbox, now);
         let confirmed = Vec::from_iter(waiters.extract_if(.., |it| outbox.is_confirmed(it.number)));
         waits.standby += waited(&confirmed, now);
+        // A longer wait is for a standby that is away, which is another problem.
+        let longest = confirmed.iter().find(|it| it.kind == Kind::Change);
+        if let Some(change) = longest.filter(|it| now - it.since < HOLD) {
+            share.add(change.since, now);
+        }
         drop(streams);
         confirmed.into_iter().for_each(|it| (it.answer)(true));
         self.answered.notify_all();
@@ -236,6 +256,7 @@ impl Volume {
             changes: Some(streams.changes),
             tracks_blocks: true,
             has_slow_standby,
+            mostly_waits: streams.share.is_most(now),
             waits: Some(Waits {
                 standby: streams.waits.standby + waited(&streams.waiters, now),
                 ..streams.waits
@@ -294,6 +315,7 @@ impl Editor<'_> {
         })?;
         tracker.resize(id, 0);
         tracker.touch(id);
+        self.files.frames.forget(id);
         self.files
             .listings
             .iter_mut()
@@ -309,6 +331,7 @@ impl Editor<'_> {
             _ => self.prepare(id, &[]),
         };
         self.track(id, change);
+        self.files.frames.forget(id);
         self.files.tree.apply(id, change)?;
         if is_sent {
             self.record(&Record::Change(id, change));
@@ -335,10 +358,14 @@ impl Editor<'_> {
                 data: whole,
             },
         );
-        let written = rustix::io::pwrite(&self.files.tree.open(id)?.file, data, offset)?;
+        let handle = self.files.tree.open(id)?;
+        let written = rustix::io::pwrite(&handle.file, data, offset)?;
         if is_sent {
-            let data = Bytes::new(&data[..written]);
+            let (data, is_first) = (Bytes::new(&data[..written]), self.last_number.is_none());
             self.record(&Record::Change(id, Change::Write { offset, data }));
+            let read = |offset, length| handle.read(offset, length).ok();
+            self.precedes_commit =
+                self.files.frames.precedes_commit(id, offset, data, &read) && is_first;
         }
         Ok(written)
     }
@@ -364,10 +391,14 @@ impl Editor<'_> {
             volume,
             files,
             last_number,
+            precedes_commit,
         } = self;
         drop(files);
-        let awaited =
-            last_number.filter(|_| lock(&volume.streams).outbox.delays_changes(volume.now()));
+        let awaited = last_number.filter(|_| {
+            lock(&volume.streams)
+                .outbox
+                .delays_changes(volume.now(), precedes_commit)
+        });
         awaited.inspect(|_| volume.queued.notify_all())
     }
 
@@ -418,6 +449,7 @@ impl Editor<'_> {
 
     fn record(&mut self, record: &Record<'_>) {
         self.last_number = Some(self.volume.send(None, record));
+        self.precedes_commit = false;
     }
 
     /// Sends a file and these entries to the standbys that are catching up and lack them. Returns false if the file is deleted,

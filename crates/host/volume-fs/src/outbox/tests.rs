@@ -83,7 +83,7 @@ fn a_commit_waits_for_its_own_sync_and_not_for_a_checkpoints() {
     let mut rig = Rig::new(false);
     assert_eq!(rig.commit(), 1);
     let (checkpoint, commit) = (rig.push(Kind::Sync), rig.push(Kind::Sync));
-    assert!(!rig.outbox.is_confirmed(commit) && !rig.outbox.delays_changes(rig.now));
+    assert!(!rig.outbox.is_confirmed(commit) && !rig.outbox.delays_changes(rig.now, false));
     rig.confirm(commit);
     assert!(rig.outbox.is_confirmed(commit) && !rig.outbox.is_confirmed(checkpoint));
 }
@@ -109,7 +109,7 @@ fn writers_wait_for_a_standby_that_a_late_request_could_still_list() {
     rig.now += Duration::from_secs(3600);
     rig.outbox.request(rig.now).unwrap();
     rig.outbox.follow(Order::Replicate(rig.state.clone()));
-    assert!(!rig.outbox.is_confirmed(commit) && rig.outbox.delays_changes(rig.now));
+    assert!(!rig.outbox.is_confirmed(commit) && rig.outbox.delays_changes(rig.now, false));
     assert_eq!(rig.commit(), 0);
     assert!(rig.outbox.is_confirmed(commit));
 }
@@ -130,7 +130,7 @@ fn a_new_server_confirms_nothing_until_the_list_names_it() {
 fn a_silent_standby_stays_listed_while_it_lacks_nothing_or_is_needed() {
     for needs_standby in [false, true] {
         let mut rig = Rig::new(needs_standby);
-        assert_eq!(rig.outbox.delays_changes(rig.now), needs_standby);
+        assert_eq!(rig.outbox.delays_changes(rig.now, false), needs_standby);
         rig.commit();
         rig.now += Duration::from_secs(60);
         assert_eq!(rig.commit(), 1);
@@ -159,12 +159,12 @@ fn a_queue_that_overflows_ends_without_a_confirmation() {
 fn changes_wait_once_the_standby_is_silent_even_if_it_lacks_nothing() {
     let mut rig = Rig::new(false);
     rig.pass(10_000);
-    assert!(!rig.outbox.delays_changes(rig.now));
+    assert!(!rig.outbox.delays_changes(rig.now, false));
     rig.now += Duration::from_millis(2500);
     let change = rig.push(Kind::Change);
-    assert!(rig.outbox.delays_changes(rig.now) && !rig.outbox.is_confirmed(change));
+    assert!(rig.outbox.delays_changes(rig.now, false) && !rig.outbox.is_confirmed(change));
     assert_eq!(rig.commit(), 0);
-    assert!(!rig.outbox.delays_changes(rig.now) && rig.outbox.is_confirmed(change));
+    assert!(!rig.outbox.delays_changes(rig.now, false) && rig.outbox.is_confirmed(change));
 }
 
 #[test]

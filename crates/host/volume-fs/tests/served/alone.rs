@@ -140,11 +140,18 @@ fn a_waiting_writer_can_be_killed_and_another_signal_does_not_fail_its_sync() {
 
 #[test]
 fn a_server_that_dies_or_hangs_frees_its_writers() {
-    for signal in [Signal::KILL, Signal::STOP] {
+    for (signal, cause) in [
+        (Signal::KILL, "was killed, perhaps for lack of memory"),
+        (Signal::ABORT, "has crashed (signal: 6"),
+        (Signal::STOP, "did not answer for 30 s"),
+    ] {
         let rig = without_its_standby();
+        assert!(rig.server.failure().is_none());
         let writer = blocked(&rig, "sync mount/file");
         kill_process(worker(&rig), signal).unwrap();
         assert!(!ends(writer).success());
+        let found = rig.server.failure().unwrap().cause;
+        assert!(found.starts_with(cause), "{found}");
         until("it is gone", || {
             matches!(rig.server.exchange(None), Ok(None))
         });
@@ -152,6 +159,11 @@ fn a_server_that_dies_or_hangs_frees_its_writers() {
         rig.server.stop().unwrap();
         rig.start();
         rig.sh("sync mount/file");
+        rig.server.abort();
+        until("it is gone", || {
+            matches!(rig.server.exchange(None), Ok(None))
+        });
+        assert!(rig.server.failure().is_none());
     }
 }
 

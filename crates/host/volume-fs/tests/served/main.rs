@@ -4,5 +4,6 @@ mod alone;
 mod copies;
 mod disk;
 mod rig;
+mod sqlite;
 mod standby;
 mod waits;

@@ -22,6 +22,8 @@ pub(crate) struct Rig {
     pub(crate) state: Replication,
     /// How long the answers of the next connection take.
     pub(crate) delay: Duration,
+    /// How long its changes take.
+    pub(crate) change_delay: Duration,
     pub(crate) replica: Option<Replica>,
     pub(crate) comparisons: Option<Arc<Comparisons>>,
     connection: Option<(UnixStream, JoinHandle<Received>)>,
@@ -56,6 +58,7 @@ impl Rig {
             server,
             state,
             delay: Duration::ZERO,
+            change_delay: Duration::ZERO,
             replica: None,
             comparisons: None,
             connection: None,
@@ -133,7 +136,11 @@ impl Rig {
         let new = self.new_replica();
         let (mut replica, socket) = (
             self.replica.take().unwrap_or(new),
-            crate::waits::delayed(self.server.stream(STANDBY).unwrap(), self.delay),
+            crate::waits::delayed(
+                self.server.stream(STANDBY).unwrap(),
+                self.change_delay,
+                self.delay,
+            ),
         );
         self.comparisons = Some(replica.comparisons());
         self.connection = Some((

@@ -10,35 +10,39 @@ use std::thread;
 use std::time::{Duration, Instant};
 use volume_fs::Status;
 
-/// The standby's end of a connection whose answers take so long.
-pub(crate) fn delayed(server: UnixStream, delay: Duration) -> UnixStream {
-    if delay.is_zero() {
+/// The standby's end of a connection whose changes and answers take so long.
+pub(crate) fn delayed(server: UnixStream, changes: Duration, answers: Duration) -> UnixStream {
+    if changes.is_zero() && answers.is_zero() {
         return server;
     }
-    let (standby, mut near) = UnixStream::pair().unwrap();
-    let (mut from, mut to) = (server.try_clone().unwrap(), near.try_clone().unwrap());
-    thread::spawn(move || {
-        drop(std::io::copy(&mut from, &mut to));
-        to.shutdown(Shutdown::Both)
-    });
-    let (sender, answers) = mpsc::channel();
+    let (standby, near) = UnixStream::pair().unwrap();
+    relay(
+        server.try_clone().unwrap(),
+        near.try_clone().unwrap(),
+        changes,
+    );
+    relay(near, server, answers);
+    standby
+}
+
+fn relay(mut from: UnixStream, mut to: UnixStream, delay: Duration) {
+    let (sender, pieces) = mpsc::channel();
     thread::spawn(move || {
         let mut buffer = [0; 4096];
-        while let Ok(length @ 1..) = near.read(&mut buffer) {
+        while let Ok(length @ 1..) = from.read(&mut buffer) {
             drop(sender.send((Instant::now() + delay, buffer[..length].to_vec())));
         }
     });
     thread::spawn(move || {
-        for (due, bytes) in answers {
+        for (due, bytes) in pieces {
             thread::sleep(due.saturating_duration_since(Instant::now()));
-            drop((&server).write_all(&bytes));
+            drop(to.write_all(&bytes));
         }
-        server.shutdown(Shutdown::Both)
+        to.shutdown(Shutdown::Both)
     });
-    standby
 }
 
-fn status(rig: &Rig) -> Status {
+pub(crate) fn status(rig: &Rig) -> Status {
     rig.server.exchange(None).unwrap().unwrap()
 }
 

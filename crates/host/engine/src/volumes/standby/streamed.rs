@@ -156,7 +156,7 @@ impl Engine {
             convert::prepare_for_streams(directory, volumes)?;
             Record::read(directory)?.map(check_open).transpose()?;
             disk::create_private_dir(&tree(directory, name))?;
-            // An earlier reservation may have left a seal, which the stream's changes would break.
+            // A reservation by 0.6.0 may have left a seal, which the stream's changes would break.
             let sealed = tree(directory, name).join(seal::SEAL);
             if sealed.try_exists()? {
                 remove(&sealed).and_then(|()| disk::sync_parent(&sealed))?;
@@ -265,7 +265,7 @@ impl Engine {
             for name in volumes {
                 let volume = self.volume(name).map_err(io::Error::other)?.volume;
                 let root = File::open(&volume.mountpoint)?;
-                header.bytes += crate::contents::size_below(&volume.mountpoint);
+                header.bytes += self.0.volumes.size_for_round(name, options.is_down());
                 if options.is_last {
                     leaving.push((Leaving::watch(self, name)?, root));
                 }

@@ -209,8 +209,9 @@ impl Engine {
         File::open(tree(&self.0.paths.standbys().join(id), name).join("_data"))
     }
 
-    /// Durably reserves a standby copy for the takeover with this `mark`, in place of any earlier reservation. The copy is then
-    /// sealed, and takes no rounds.
+    /// Durably reserves a standby copy for the takeover with this `mark`, in place of any earlier reservation. The copy then
+    /// takes no rounds. It is sealed unless it is synchronous: a move has just compared such a copy with its volumes, and a
+    /// seal would add two visits of every file to the pause.
     ///
     /// # Errors
     /// When it has no complete snapshot, is damaged, is partly installed with another mark, or [`Engine::make_vacant`] fails.
@@ -259,13 +260,6 @@ impl Engine {
                     .filter(|_| !record.is_streamed)
                     .map_or(Ok(()), |limit| read_for(directory, &record, limit))?;
                 build_in_steps(directory, &record, false, step)?;
-                // A synchronous copy is sealed only for a move. A failover installs it at once, and must not wait for a further
-                // reading.
-                if record.is_streamed && reading.is_none() {
-                    for tree in record.volumes.keys().map(|it| tree(directory, it)) {
-                        Outline::of(&tree, step)?.write_seal(&tree)?;
-                    }
-                }
             }
             for name in remaining(directory, &record)? {
                 self.make_vacant(name)?;

@@ -44,6 +44,8 @@ pub(crate) struct Servers {
     obstacles: Mutex<Obstacles>,
     /// The last status of each volume's server.
     statuses: Mutex<BTreeMap<String, Status>>,
+    /// The bytes of each served volume at its last round.
+    sizes: Mutex<BTreeMap<String, u64>>,
     /// The volumes in which a backup has found changes that their servers had not seen.
     untracked: Mutex<BTreeSet<String>>,
 }
@@ -81,6 +83,7 @@ impl Servers {
             directory,
             obstacles: Mutex::default(),
             statuses: Mutex::default(),
+            sizes: Mutex::default(),
             untracked: Mutex::default(),
         }
     }
@@ -185,6 +188,17 @@ impl Store {
             .get(name)
             .map_or("it has no server yet", String::as_str);
         server.ok_or_else(|| io::Error::other(format!("volume {name}: {why}")))
+    }
+
+    /// The size that a round reports for a served volume. Measuring visits every file, so while the service `is_down`, the
+    /// previous round's size is used.
+    pub(crate) fn size_for_round(&self, name: &str, is_down: bool) -> u64 {
+        let known = lock(&self.servers.sizes).get(name).copied();
+        let size = known
+            .filter(|_| is_down)
+            .unwrap_or_else(|| crate::contents::size_below(&self.data_of(name)));
+        lock(&self.servers.sizes).insert(name.into(), size);
+        size
     }
 
     /// Starts or ends a volume's server as needed, and returns the directory for its next user. The caller holds `busy`.
@@ -343,6 +357,7 @@ impl Engine {
             *lock(&store.servers.obstacles) = obstacles;
             lock(&store.servers.statuses)
                 .retain(|name, _| served.iter().any(|it| it.volume == *name));
+            lock(&store.servers.sizes).retain(|name, _| served.iter().any(|it| it.volume == *name));
             served
         };
         Box::pin(async move {

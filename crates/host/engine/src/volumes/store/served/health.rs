@@ -1,11 +1,12 @@
 //! Whether the commits of served volumes complete, and what they wait for.
 
 use super::lock;
+use crate::container::Container;
 use crate::engine::Engine;
 use metrics::{Labels, Page};
 use model::doctor::Problem;
 use std::collections::{BTreeMap, BTreeSet};
-use volume_fs::DiskWatch;
+use volume_fs::{DiskWatch, Failure};
 
 /// Finds the served volumes whose disks hang.
 #[derive(Default)]
@@ -33,11 +34,41 @@ impl DiskWatches {
 }
 
 impl Engine {
-    /// A warning for each volume with a slow standby.
+    /// Logs and returns why the server of one of a container's volumes has failed, if one has.
+    pub(crate) async fn server_failure(&self, container: &Container) -> Option<String> {
+        let servers = container
+            .volume_names()
+            .filter_map(|name| Some((self.0.volumes.server_of(&name)?, name)));
+        for (server, volume) in Vec::from_iter(servers) {
+            let failure = isolation::plain::spawn_blocking(move || server.failure()).await;
+            if let Ok(Some(Failure { cause, log })) = failure {
+                tracing::error!(
+                    volume,
+                    container = container.id,
+                    log,
+                    "a volume's server {cause}"
+                );
+                return Some(format!("the server of volume {volume} {cause}"));
+            }
+        }
+        None
+    }
+
+    /// A warning for each volume with a slow standby, or whose writers mostly wait for theirs.
     pub fn server_problems(&self) -> Vec<Problem> {
         let statuses = lock(&self.0.volumes.servers.statuses);
         let slow = statuses.iter().filter(|(_, it)| it.has_slow_standby);
-        Vec::from_iter(slow.map(|(name, _)| {
+        let waiting = statuses
+            .iter()
+            .filter(|(_, it)| it.mostly_waits && !it.has_slow_standby);
+        let waiting = waiting.map(|(name, _)| {
+            Problem::warning(
+                "volumes",
+                format!("the writers of volume {name} spend most of their time waiting for its standby"),
+                "if the program syncs its commits, as PostgreSQL and MariaDB do, write sync=commit in its label starling.standby; otherwise use a closer standby, or rounds, which can lose the last minutes",
+            )
+        });
+        let slow = slow.map(|(name, _)| {
             Problem::warning(
                 "volumes",
                 format!(
@@ -45,7 +76,8 @@ impl Engine {
                 ),
                 "check that standby's disk and the network to it, and this ends once it has kept up for some minutes",
             )
-        }))
+        });
+        slow.chain(waiting).collect()
     }
 
     pub(crate) fn write_server_metrics(&self, page: &mut Page) {
@@ -65,6 +97,11 @@ impl Engine {
         let mut family = page.counters("starling_volume_commit_round_trips_total", help);
         for (labels, waits) in &all {
             family.add(labels, waits.round_trips);
+        }
+        let help = "Its other changes that have waited for standbys";
+        let mut family = page.counters("starling_volume_awaited_changes_total", help);
+        for (labels, waits) in &all {
+            family.add(labels, waits.changes);
         }
         let help =
             "The time that its writers have waited for this host's disk, and then for standbys";
