@@ -227,7 +227,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("lifecycle", &["model"]),
     ("pki", &["notation", "disk", "model"]),
-    ("peers", &["model", "wire", "pki", "images"]),
+    ("peers", &["model", "wire", "pki", "images", "sandbox"]),
     ("backup", &["disk", "notation", "model"]),
     (
         "repository",

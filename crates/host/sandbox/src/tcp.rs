@@ -40,6 +40,16 @@ pub fn round_trip(socket: BorrowedFd<'_>) -> io::Result<Option<Duration>> {
     Ok((micros > 0).then(|| Duration::from_micros(micros.into())))
 }
 
+/// The congestion window of a connected socket in bytes, and the round trip in which the kernel sends that much.
+///
+/// # Errors
+/// Fails if `socket` is not one of TCP.
+pub fn window(socket: BorrowedFd<'_>) -> io::Result<(usize, Duration)> {
+    let info = info(socket)?;
+    let bytes = (info.tcpi_snd_cwnd as usize).saturating_mul(info.tcpi_snd_mss as usize);
+    Ok((bytes, Duration::from_micros(info.tcpi_rtt.into())))
+}
+
 fn info(socket: BorrowedFd<'_>) -> io::Result<libc::tcp_info> {
     // SAFETY: all fields are integers, for which zeroes are valid.
     let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };

@@ -1,4 +1,4 @@
-//! Connections between any two nodes, with mutual TLS. They carry messages and bulk data, and nothing that is urgent.
+//! Connections between any two nodes, with mutual TLS. They carry messages, bulk data, and the streams of standbys.
 
 mod relay;
 

@@ -1,10 +1,10 @@
 //! Carries a local socket's stream over a connection, in both directions.
 
-use super::{Connection, MEASURED, PIECE, STALLS_PER_PIECE, buffer_size, within};
+use super::{BUFFERED, Connection, MIN_BUFFER, PIECE, STALLS_PER_PIECE, within};
 use rustix::net::sockopt;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
@@ -13,6 +13,8 @@ use tokio::time::{sleep, timeout};
 const SIGNS_PER_STALL: u32 = 10;
 /// The bytes of a piece's length.
 const LENGTH: usize = size_of::<u32>();
+/// The largest send buffer of a stream, in bytes. It is the limit of the kernel's own tuning.
+const MAX_BUFFER: usize = 2 << 20;
 
 impl Connection {
     /// Relays until either end closes, or the other node falls silent. The programs at both ends may pause for any time.
@@ -40,7 +42,7 @@ async fn send(
     stall: Duration,
 ) -> io::Result<()> {
     let mut piece = vec![0; LENGTH + PIECE];
-    let (mut since, mut written) = (Instant::now(), 0);
+    let (mut buffer, mut written) = (MIN_BUFFER, 0);
     loop {
         let count = match timeout(stall / SIGNS_PER_STALL, local.read(&mut piece[LENGTH..])).await {
             Ok(Ok(0) | Err(_)) => return peer.shutdown().await,
@@ -48,14 +50,31 @@ async fn send(
             Err(_) => 0,
         };
         piece[..LENGTH].copy_from_slice(&(count as u32).to_be_bytes());
-        peer.write_all(&piece[..LENGTH + count]).await?;
-        peer.flush().await?;
-        written += count;
-        if since.elapsed() >= MEASURED {
-            sockopt::set_socket_send_buffer_size(tcp, buffer_size(written, since.elapsed()))?;
-            (since, written) = (Instant::now(), 0);
+        // A commit waits for these bytes, so the buffer must grow as fast as TCP's window: several times in a round trip.
+        for part in piece[..LENGTH + count].chunks(buffer) {
+            peer.write_all(part).await?;
+            peer.flush().await?;
+            written += part.len();
+            if written >= buffer / 4 {
+                (buffer, written) = (resize(tcp)?, 0);
+            }
         }
     }
+}
+
+fn resize(tcp: &OwnedFd) -> io::Result<usize> {
+    let (window, round_trip) = sandbox::tcp::window(tcp.as_fd())?;
+    let size = buffer_size(window, round_trip);
+    // Without the capability for this, the host's `wmem_max` is the limit.
+    sockopt::set_socket_send_buffer_size_force(tcp, size)
+        .or_else(|_| sockopt::set_socket_send_buffer_size(tcp, size))?;
+    Ok(size)
+}
+
+/// The send buffer that lets the window double, unless the link would need longer than [`BUFFERED`] for it.
+fn buffer_size(window: usize, round_trip: Duration) -> usize {
+    let windows = BUFFERED.div_duration_f64(round_trip).min(2.0);
+    ((window as f64 * windows) as usize).clamp(MIN_BUFFER, MAX_BUFFER)
 }
 
 async fn receive(
@@ -71,5 +90,20 @@ async fn receive(
         within(stall * STALLS_PER_PIECE, peer.read_exact(piece)).await?;
         // If the local end has closed, what it wrote last must still be sent.
         let _ = local.write_all(piece).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_send_buffer_follows_the_window_until_a_queue_builds_up() {
+        let at = |window, millis| buffer_size(window, Duration::from_millis(millis));
+        assert_eq!(at(14_000, 0), MIN_BUFFER);
+        assert_eq!(at(100_000, 10), 200_000);
+        assert_eq!(at(100_000, 100), 50_000);
+        assert_eq!(at(100_000, 400), MIN_BUFFER);
+        assert_eq!(at(8 << 20, 10), MAX_BUFFER);
     }
 }
