@@ -34,9 +34,15 @@ pub(crate) fn of_swarm(view: &Store, now: Timestamp) -> Vec<Problem> {
             .iter()
             .max_by_key(|it| (it.age, !it.has_all_writes))?;
         let text = format!(
-            "standbys have taken over {names}, because {}; they lost {}",
+            "standbys have taken over {names}, because {}; they lost {}{}",
             entries[0].why(),
-            worst.loss()
+            worst.loss(),
+            // A program may answer from its memory, as Redis does by default.
+            if worst.age.is_zero() {
+                " that had reached the volumes"
+            } else {
+                ""
+            }
         );
         let remedy = format!("see 'starling volume history', and the logs of {host}");
         Some(since(

@@ -9,6 +9,7 @@ mod later_settings;
 mod later_variables;
 mod pre_start;
 mod routes;
+mod stores;
 mod swarm;
 
 use compose::stack::protect::{anonymous_volume, directory_volume};

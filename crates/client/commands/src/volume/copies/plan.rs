@@ -218,7 +218,9 @@ impl UsePlan<'_> {
         });
         match (&self.operation, when) {
             (Operation::Move, _) => "nothing".into(),
-            _ if self.inventory.is_in_step(self.entry) => "no commit".into(),
+            _ if self.inventory.is_in_step(self.entry) => {
+                "no commit that had reached the volume".into()
+            }
             (Operation::FailOver | Operation::Restore { .. }, Some(when)) => {
                 format!("the writes since {when}")
             }

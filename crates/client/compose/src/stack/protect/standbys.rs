@@ -21,6 +21,14 @@ const CLAIM_LABEL: &str = "starling.claim";
 const SYNC: &str = "sync=write,failover=auto";
 const ROUNDS: &str = "every=1m,failover=auto";
 
+const REDIS_IMAGES: [&str; 5] = [
+    "redis",
+    "redis-stack",
+    "redis-stack-server",
+    "valkey",
+    "keydb",
+];
+
 /// The round trip from which hosts get rounds, in nanoseconds. With `sync`, a client would get under 100 writes a second.
 const DISTANT: i64 = 10_000_000;
 /// Rounds stay down to this one, so that hosts near the limit do not replace their tasks with each deploy.
@@ -161,6 +169,13 @@ pub(super) fn label(work: &mut Work<'_>, stack: &mut Stack) {
                 .entry(STANDBY_LABEL.into())
                 .or_insert(text.into());
         }
+        if own.writes
+            && standby.is_some_and(|it| it.contains("sync="))
+            && answers_before_writing(spec)
+        {
+            let why = "Redis answers before it writes, so a lost host can lose answered writes: unless its settings have them, add `--appendonly yes --appendfsync always`";
+            work.warn(spec, "command", why.into());
+        }
         if own.writes {
             spec.labels
                 .entry(BACKUP_LABEL.into())
@@ -199,6 +214,29 @@ pub(super) fn label(work: &mut Work<'_>, stack: &mut Stack) {
         }
     }
     summarize(work, standby);
+}
+
+/// Whether the service is Redis or one of its forks, without the settings that make it write each change before its answer.
+fn answers_before_writing(spec: &ServiceSpec) -> bool {
+    let Some(container) = &spec.task_template.container_spec else {
+        return false;
+    };
+    let text = [&container.command, &container.args, &container.env].map(|it| it.join(" "));
+    let text = text.join(" ").to_lowercase();
+    let words = Vec::from_iter(
+        text.split([' ', '\n', '\t', '=', '"', '\''])
+            .filter(|it| !it.is_empty()),
+    );
+    // The last occurrence of an option counts.
+    let value_of = |option| words.windows(2).rfind(|it| it[0] == option).map(|it| it[1]);
+    let image = container.image.split('@').next().unwrap_or_default();
+    let name = image.rsplit('/').next().and_then(|it| it.split(':').next());
+    let is_redis = name.is_some_and(|it| REDIS_IMAGES.contains(&it))
+        || words
+            .iter()
+            .any(|it| it.ends_with("redis-server") || it.ends_with("valkey-server"));
+    is_redis
+        && (value_of("--appendonly"), value_of("--appendfsync")) != (Some("yes"), Some("always"))
 }
 
 fn has_own_labels(spec: &ServiceSpec) -> bool {
