@@ -96,6 +96,18 @@ def mapping() -> Store:
     return set(slots), commit
 
 
+def uploads() -> Store:
+    def content(number: int) -> bytes:
+        return f"{number}\n".encode() * 500
+
+    def save(number: int) -> None:
+        Path("/data/partial").write_bytes(content(number))
+        Path("/data/partial").rename(f"/data/{number}.upload")
+
+    files = Path("/data").glob("*.upload")
+    return {int(it.stem) for it in files if it.read_bytes() == content(int(it.stem))}, save
+
+
 KINDS: dict[str, Callable[[], Store]] = {
     "postgres": postgres,
     "mariadb": mariadb,
@@ -103,6 +115,7 @@ KINDS: dict[str, Callable[[], Store]] = {
     "sqlite-normal": lambda: sqlite("normal"),
     "redis": redis,
     "mmap": mapping,
+    "uploads": uploads,
 }
 
 stored, commit = KINDS[os.environ["KIND"]]()

@@ -69,7 +69,7 @@ impl<'a> Writer<'a> {
 
     fn start(run: &'a Run, is_sync: bool) -> Result<Writer<'a>> {
         let (name, option, commit) = match is_sync {
-            true => ("synced", "sync=commit", "COMMIT=sync"),
+            true => ("synced", "sync=write", "COMMIT=sync"),
             false => ("rounds", "every=5s", "COMMIT=true"),
         };
         let acknowledged = run.cluster.dir().join(name);

@@ -34,7 +34,7 @@ pub(super) fn has_provider() -> bool {
     std::env::var_os("STARLING_PROVIDER").is_some()
 }
 
-/// Whether the drill has synchronous standbys.
+/// Whether the drill has synchronous standbys. The variable names their mode.
 pub(super) fn is_sync() -> bool {
     std::env::var_os("STARLING_SYNC").is_some()
 }

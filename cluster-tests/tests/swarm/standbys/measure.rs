@@ -168,7 +168,7 @@ fn pgbench_with_and_without_rounds() -> Result<()> {
     swarm.take_down()
 }
 
-/// Three databases on w1 take turns. Both replicas are on w2.
+/// Four databases on w1 take turns. All replicas are on w2.
 #[test]
 #[ignore = "scripts/bench standbys"]
 fn pgbench_with_sync_beside_its_own_replica() -> Result<()> {
@@ -188,7 +188,8 @@ fn pgbench_with_sync_beside_its_own_replica() -> Result<()> {
     let all = [
         ("plain", ""),
         ("replicated", "--network host"),
-        ("synced", "--label starling.standby=sync=commit"),
+        ("synced", "--label starling.standby=sync=write"),
+        ("commits", "--label starling.standby=sync=commit"),
     ];
     swarm.cli("node update --availability pause w2")?;
     for (name, more) in all {
@@ -215,9 +216,11 @@ fn pgbench_with_sync_beside_its_own_replica() -> Result<()> {
         )
     })?;
     for _ in 0..setting("STARLING_ROUNDS", 5)? {
-        swarm.claim("synced", "the standby is in step", &|it| {
-            it["Standbys"]["Members"][0]["InStep"] == true
-        })?;
+        for name in ["synced", "commits"] {
+            swarm.claim(name, "the standby is in step", &|it| {
+                it["Standbys"]["Members"][0]["InStep"] == true
+            })?;
+        }
         for (name, _) in all {
             print!(
                 "{name} {}; ",
@@ -226,7 +229,7 @@ fn pgbench_with_sync_beside_its_own_replica() -> Result<()> {
         }
         println!();
         ensure!(
-            swarm.cli("volume ls")?.contains("in step"),
+            swarm.cli("volume ls")?.matches("in step on").count() == 2,
             "the standby has fallen behind"
         );
     }

@@ -220,7 +220,7 @@ impl Bench {
     }
 
     fn sync(&self) -> Result<()> {
-        self.update("--label-add starling.standby=sync=commit,failover=auto")?;
+        self.update("--label-add starling.standby=sync=write,failover=auto")?;
         self.await_step(true)?;
         self.free_room()?;
         let (primary, standby) = self.hosts()?;

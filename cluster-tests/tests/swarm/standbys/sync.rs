@@ -1,5 +1,6 @@
 //! Synchronous standbys, under the writers of `scripts/lib/commits.py`.
 
+mod costs;
 mod damage;
 mod everyday;
 mod faults;
@@ -16,7 +17,8 @@ use test_support::{DEADLINE, expect_within};
 use super::REPOSITORY;
 use super::hosts::Swarm;
 
-const LABEL: &str = "starling.standby=sync=commit,failover=auto";
+/// What `--protect` gives.
+const LABEL: &str = "starling.standby=sync=write,failover=auto";
 /// The commits that show that the writer works.
 const COMMITS: usize = 10;
 
@@ -138,7 +140,7 @@ fn servers(host: &Host) -> Vec<cluster_tests::hosts::Process> {
 fn a_lost_host_loses_no_commit_and_only_a_standby_in_step_takes_over() -> Result<()> {
     let (story, db) = (
         Story::begin("the loss of hosts with synchronous standbys"),
-        Database::start("sqlite-full", &format!("--label {LABEL}"))?,
+        Database::start("sqlite-normal", &format!("--label {LABEL}"))?,
     );
     let (first, second) = db.in_step()?;
     db.shows("volume ls", &format!("in step on {}", second.name()))?;
@@ -196,7 +198,7 @@ fn alone_wait_refuses_a_volume_in_plain_use_and_leaving_ends_its_other_users() -
         primary,
         &format!("starling run -d --name other -v data:/data {IMAGE} sleep 1000"),
     )?;
-    db.0.cli("service update -d --update-failure-action continue --label-add starling.standby=sync=commit,alone=wait db")?;
+    db.0.cli("service update -d --update-failure-action continue --label-add starling.standby=sync=write,alone=wait db")?;
     db.shows("service ps --no-trunc db", "has alone=wait, but")?;
     sh(primary, "starling kill other")?;
     db.commits_on(primary)?;
@@ -250,7 +252,17 @@ fn sync_begins_and_ends_and_works_with_restarts_backups_and_moves() -> Result<()
         db.in_step().map(drop)
     })?;
     story.step("it restarts if its server dies", || {
-        db.restarts(&|| servers(first).last().context("no server")?.id.kill())
+        let worker = servers(first)
+            .into_iter()
+            .find(|it| it.args.ends_with("worker"));
+        let worker = worker.context("no server")?;
+        db.restarts(&|| worker.id.kill())?;
+        db.shows(
+            "service ps --no-trunc db",
+            "the server of volume data was killed",
+        )?;
+        ensure!(fs::read_to_string(first.log_file())?.contains("a volume's server was killed"));
+        Ok(())
     })?;
     story.step("other writers use the server, and backups have their files", || {
         sh(first, "echo copied >file; starling cp file $(starling ps -q):/data; echo direct >$(starling volume inspect -f {{.Mountpoint}} data)/host")?;

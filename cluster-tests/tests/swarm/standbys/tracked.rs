@@ -161,7 +161,7 @@ fn backups_have_the_real_bytes_after_a_failover_and_a_move() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let (manager, shared) = (swarm.cluster.host("m1"), &swarm.shared(""));
     prepare(manager, shared)?;
-    let label = "starling.standby=sync=commit,failover=auto";
+    let label = "starling.standby=sync=write,failover=auto";
     let flags = format!("--mount src=data,dst=/data --label {label} --restart-delay 200ms {IMAGE}");
     // Each task first checks the bytes that it has got.
     let check = WRITE.replace(" write", " check /shared /data");

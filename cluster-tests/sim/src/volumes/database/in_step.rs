@@ -23,6 +23,8 @@ const STEPS: u32 = 30_000;
 const LEADER: usize = 100;
 /// In a frame, this ends catching up. Any other number is a commit.
 const COMPLETION: u64 = 0;
+/// The bit of a commit that its writer does not sync. Such writers run only with `sync=write`.
+const UNSYNCED: u64 = 1 << 63;
 
 type Commits = BTreeSet<u64>;
 
@@ -81,6 +83,7 @@ struct Run {
     volumes: BTreeMap<String, Commits>,
     acknowledged: Commits,
     serial: u64,
+    each_write: bool,
 }
 
 impl Run {
@@ -90,7 +93,9 @@ impl Run {
         world.labels.clear();
         world.deploy(1);
         world.pass(20);
-        let label = format!("sync=commit,failover=auto,copies={}", 1 + seed % 2);
+        let each_write = seed % 8 < 6;
+        let mode = if each_write { "write" } else { "commit" };
+        let label = format!("sync={mode},failover=auto,copies={}", 1 + seed % 2);
         world.labels.insert(STANDBY_LABEL.into(), label);
         world.deploy(1);
         let nodes = Vec::from_iter(world.hosts.all.iter().map(|it| it.node.clone()));
@@ -113,6 +118,7 @@ impl Run {
             cut: BTreeSet::new(),
             acknowledged: Commits::new(),
             serial: 0,
+            each_write,
         }
     }
 
@@ -169,10 +175,11 @@ impl Run {
     }
 
     fn commit(&mut self, at: usize) {
+        let is_synced = !self.each_write || self.rng.chance(50);
         let (mark, is_primary, commit) = (
             self.claim().mark.to_string(),
             self.claim().node == self.nodes[at],
-            self.serial,
+            self.serial | if is_synced { 0 } else { UNSYNCED },
         );
         let host = &mut self.hosts[at];
         if is_primary && host.server.as_ref().is_none_or(|it| it.mark != mark) {
@@ -198,10 +205,13 @@ impl Run {
             self.acknowledged.insert(commit);
         }
         self.volumes.get_mut(own).unwrap().insert(commit);
-        waiting.push((
-            outbox.push(None, Kind::Sync, host.clock, |number| frame(number, commit)),
-            commit,
-        ));
+        let kind = if is_synced { Kind::Sync } else { Kind::Change };
+        let number = outbox.push(None, kind, host.clock, |number| frame(number, commit));
+        if is_synced || outbox.delays_changes(host.clock, false) {
+            waiting.push((number, commit));
+        } else {
+            self.acknowledged.insert(commit);
+        }
     }
 
     fn report(&mut self, at: usize) {
@@ -312,6 +322,7 @@ impl Run {
             };
             server.outbox.follow(match order.policy.is_sync {
                 true => Order::Replicate(Replication {
+                    each_write: order.policy.each_write,
                     members: ids(&order.members),
                     incomplete: ids(&order.incomplete),
                     list,
@@ -421,7 +432,11 @@ impl Run {
                             own.copies
                                 .insert(id, (stream.term.clone(), stream.next.take()?)),
                         ),
-                        _ => stream.syncing.push((number, commit)),
+                        _ if commit & UNSYNCED == 0 => stream.syncing.push((number, commit)),
+                        _ if stream.next.is_none() => {
+                            drop(own.copies.get_mut(&id)?.1.insert(commit))
+                        }
+                        _ => {}
                     }
                 }
                 stream.answers.push_back((stream.applied, false));

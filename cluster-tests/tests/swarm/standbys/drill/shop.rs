@@ -161,8 +161,8 @@ fn write_files(host: &Host) -> Result<()> {
     let binds = json!({"services": {"web": web, "db": {"volumes": binds}}});
     fs::write(host.dir().join("binds.yaml"), binds.to_string())?;
     let mut compose = examples("host-drill", "yaml")?.remove(0);
-    if crate::standbys::hosts::is_sync() {
-        compose = compose.replace("every=5s", "sync=commit");
+    if let Ok(mode) = std::env::var("STARLING_SYNC") {
+        compose = compose.replace("every=5s", &format!("sync={mode}"));
     }
     Ok(fs::write(host.dir().join("compose.yaml"), compose)?)
 }

@@ -16,7 +16,7 @@ use crate::standbys::hosts::{Swarm, deafen, is_set, separate};
 use crate::standbys::setting;
 
 /// The tests that share `STARLING_FAULTS`.
-const DATABASES: u64 = 6;
+const DATABASES: u64 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Victim {
@@ -36,7 +36,8 @@ enum Fault {
     FullStandby,
 }
 
-/// After the last three, the primary's own disk may be all that is left, so they are only for writers that sync.
+/// The last three are only for `sync=commit`. After them, the primary's own disk may be all that is left, and with `sync=write`
+/// a standby that has restarted waits for minutes.
 const FAULTS: [Fault; 10] = [
     Fault::Cut(Victim::Primary),
     Fault::Cut(Victim::Standby),
@@ -224,7 +225,7 @@ impl Database {
 }
 
 fn loses_nothing(kind: &str, mode: &str) -> Result<()> {
-    let db = Database::start(kind, &format!("--label {}", LABEL.replace("commit", mode)))?;
+    let db = Database::start(kind, &format!("--label {}", LABEL.replace("write", mode)))?;
     // Catching up then takes long enough for a fault.
     sh(
         db.in_step()?.0,
@@ -262,13 +263,13 @@ fn loses_nothing(kind: &str, mode: &str) -> Result<()> {
 #[test]
 #[ignore = "scripts/slow sync-faults"]
 fn postgres() -> Result<()> {
-    loses_nothing("postgres", "commit")
+    loses_nothing("postgres", "write")
 }
 
 #[test]
 #[ignore = "scripts/slow sync-faults"]
 fn mariadb() -> Result<()> {
-    loses_nothing("mariadb", "commit")
+    loses_nothing("mariadb", "write")
 }
 
 #[test]
@@ -286,7 +287,7 @@ fn sqlite_normal() -> Result<()> {
 #[test]
 #[ignore = "scripts/slow sync-faults"]
 fn redis() -> Result<()> {
-    loses_nothing("redis", "commit")
+    loses_nothing("redis", "write")
 }
 
 #[test]
@@ -295,16 +296,34 @@ fn mmap() -> Result<()> {
     loses_nothing("mmap", "commit")
 }
 
-/// This writer does not sync its commits, so with `sync=commit` they do not wait.
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn uploads() -> Result<()> {
+    loses_nothing("uploads", "write")
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn postgres_with_commits_only() -> Result<()> {
+    loses_nothing("postgres", "commit")
+}
+
+/// These writers do not sync, so with `sync=commit` they do not wait.
 #[test]
 #[ignore = "scripts/slow sync-faults"]
 fn a_control_without_the_wait_loses() -> Result<()> {
-    let db = Database::start("sqlite-normal", &format!("--label {LABEL}"))?;
-    let outcome = db.suffers(Fault::Cut(Victim::Primary), Duration::from_millis(400));
-    let lost = db.lost()?.lines().count();
-    println!("the control has lost {lost} commits");
-    ensure!(lost > 0 && outcome.is_err(), "{outcome:?}");
-    db.0.take_down()
+    for kind in ["sqlite-normal", "uploads"] {
+        let db = Database::start(
+            kind,
+            &format!("--label {}", LABEL.replace("write", "commit")),
+        )?;
+        let outcome = db.suffers(Fault::Cut(Victim::Primary), Duration::from_millis(400));
+        let lost = db.lost()?.lines().count();
+        println!("the control with {kind} has lost {lost} commits");
+        ensure!(lost > 0 && outcome.is_err(), "{outcome:?}");
+        db.0.take_down()?;
+    }
+    Ok(())
 }
 
 #[test]

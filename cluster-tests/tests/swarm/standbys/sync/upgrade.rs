@@ -17,7 +17,7 @@ fn with_released(test: &dyn Fn(&Database, &Path) -> Result<()>) -> Result<()> {
     swarm.cluster.load_image()?;
     swarm.cli("swarm update --encrypt")?;
     // A released daemon may take long to hand over on a busy machine, and a failover would restart the task.
-    let db = Database::on(swarm, "sqlite-full", "--label starling.standby=sync=commit")?;
+    let db = Database::on(swarm, "sqlite-full", "--label starling.standby=sync=write")?;
     test(&db, Daemon::starling()?.binary()?)?;
 
     db.0.cli(&format!("service update -d --label-add {LABEL} db"))?;
