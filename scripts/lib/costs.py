@@ -39,7 +39,12 @@ def sqlite(count: int) -> Callable[[], object]:
 
 def large(_: int) -> Callable[[], object]:
     file = tempfile.mkstemp(dir="/data")[0]
-    return lambda: (os.write(file, LARGE), os.fsync(file))
+
+    def commit() -> None:
+        os.write(file, LARGE)
+        os.fsync(file)
+
+    return commit
 
 
 def tcp(_: int) -> Callable[[], object]:

@@ -331,7 +331,7 @@ mod tests {
     fn the_files_of_many_users_are_bounded() {
         let dir = tempfile::tempdir().unwrap();
         for user in 0..MAX_FILES + 3 {
-            let name = file_name(&format!("../{user}"), false);
+            let name = file_name(&format!("../{user}"), &AuditRecord::default());
             append(dir.path(), &name, [&AuditRecord::default()]).unwrap();
         }
         assert_eq!(files(dir.path()).unwrap().len(), MAX_FILES);

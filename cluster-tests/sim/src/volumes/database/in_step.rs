@@ -434,7 +434,7 @@ impl Run {
                         ),
                         _ if commit & UNSYNCED == 0 => stream.syncing.push((number, commit)),
                         _ if stream.next.is_none() => {
-                            drop(own.copies.get_mut(&id)?.1.insert(commit))
+                            own.copies.get_mut(&id)?.1.insert(commit);
                         }
                         _ => {}
                     }
