@@ -190,7 +190,10 @@ impl Server {
             self.mountpoint(),
             UnmountFlags::FORCE | UnmountFlags::DETACH,
         ) {
-            Ok(()) | Err(Errno::INVAL | Errno::NOENT) => rooted::remove_tree(&self.0),
+            // The watchdog may add its one file during the first attempt.
+            Ok(()) | Err(Errno::INVAL | Errno::NOENT) => {
+                rooted::remove_tree(&self.0).or_else(|_| rooted::remove_tree(&self.0))
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -325,7 +328,12 @@ fn answer(
     socket: UnixStream,
 ) -> io::Result<()> {
     socket.set_read_timeout(Some(LINE_LIMIT))?;
-    let call = receive(BufReader::new(&socket))?;
+    let mut input = BufReader::new(&socket);
+    // A connection without a call only tests whether the server runs.
+    if input.fill_buf()?.is_empty() {
+        return Ok(());
+    }
+    let call = receive(input)?;
     socket.set_read_timeout(None)?;
     let (volume, unreadable) = (Arc::clone(volume), Arc::clone(unreadable));
     let thread = std::thread::Builder::new();

@@ -117,8 +117,11 @@ fn watch(directory: &Path, content: &Path) -> io::Result<()> {
             Err(_) => missed += 1,
         }
     };
-    // This comes first, because the unmount makes the containers fail. A full exec root must not keep them waiting.
-    let _ = end.write(&own_directory);
+    // This comes first, because the unmount makes the containers fail. An exec root that is full or hangs must not keep them
+    // waiting.
+    let (written, has_written) = mpsc::channel();
+    let _ = thread::Builder::new().spawn(move || written.send(end.write(&own_directory)));
+    let _ = has_written.recv_timeout(PERIOD);
     // The unmount aborts the FUSE connection, even if the worker waits for a disk. It then fails as expected, because the mount
     // is in use.
     let _ = rustix::mount::unmount(rooted::proc_path(&mount, b""), UnmountFlags::FORCE);
