@@ -1,5 +1,6 @@
 //! All volumes of this host, and the containers that use them.
 
+mod entry;
 mod last_round;
 mod moves;
 mod reinstate;
@@ -32,7 +33,7 @@ use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, TryLockError};
+use std::sync::{Arc, Mutex};
 use tokio::sync::{RwLock, broadcast, watch};
 
 /// The format version of `volume.json`. A volume with another version is left untouched.
@@ -598,52 +599,6 @@ impl Store {
         let entries: Vec<_> = lock(&self.index).entries.values().cloned().collect();
         for entry in entries {
             entry.tidy();
-        }
-    }
-}
-
-impl Entry {
-    fn new(volume: Volume) -> Entry {
-        Entry {
-            volume,
-            busy: Mutex::default(),
-            mounted_for: Mutex::default(),
-            uploads: Arc::default(),
-            gate: Arc::default(),
-        }
-    }
-
-    fn has_uploads(&self) -> bool {
-        Arc::strong_count(&self.uploads) > 1
-    }
-
-    fn is_in_use(&self) -> bool {
-        !lock(&self.mounted_for).is_empty()
-    }
-
-    /// Unmounts the device. Fails without waiting if it is in use or being mounted.
-    fn unmount_idle(&self) -> io::Result<()> {
-        let busy = self.busy.try_lock();
-        if matches!(busy, Err(TryLockError::WouldBlock)) || self.is_in_use() {
-            let text =
-                "the volume is being mounted or unmounted: try again when its server responds";
-            return Err(io::Error::new(io::ErrorKind::WouldBlock, text));
-        }
-        device::unmount(&self.volume)
-    }
-
-    /// Unmounts the device if it is unused.
-    fn tidy(&self) {
-        let volume = &self.volume;
-        if volume.options.is_empty()
-            || matches!(rooted::is_mount_point(&volume.mountpoint), Ok(false))
-        {
-            return;
-        }
-        if let Err(error) = self.unmount_idle()
-            && error.kind() != io::ErrorKind::WouldBlock
-        {
-            tracing::warn!(volume = volume.name, %error, "cannot unmount the volume's device");
         }
     }
 }

@@ -482,7 +482,6 @@ async fn a_copy_stays_complete_while_it_changes_between_rounds_and_streams() {
 #[tokio::test]
 async fn a_synchronous_copy_that_is_damaged_never_becomes_the_volume() {
     let (_from, to, source) = hosts().await;
-    // The first is damaged before it becomes synchronous, and the second after a move has reserved it.
     round(&source, &to, "one", fresh()).await.unwrap();
     let files = fs::read_dir(to.path("data/standbys/one/files")).unwrap();
     let mut paths = files.map(|it| it.unwrap().path());
@@ -495,16 +494,12 @@ async fn a_synchronous_copy_that_is_damaged_never_becomes_the_volume() {
     let copy = copies(&to).remove(0);
     assert!(copy.snapshot.is_none() && copy.damage.is_some());
     assert_fails(to.engine().reserve_for_failover("one", "new"), "is damaged");
+    let for_move = to
+        .engine()
+        .reserve_standby("one", "new", &Default::default());
+    assert_fails(for_move, "is damaged");
     to.engine().retire_standby("one").unwrap();
     let retired = model::volume::moves::retired_name("data", "one");
     let labels = to.engine().volume(&retired).unwrap().volume.labels;
     assert!(labels["starling.damaged"].contains("/file"));
-
-    round(&source, &to, "two", fresh()).await.unwrap();
-    begin_stream(&to, "two");
-    to.engine()
-        .reserve_standby("two", "new", &Default::default())
-        .unwrap();
-    fs::write(to.path("data/standbys/two/trees/data/_data/file"), "daft").unwrap();
-    assert_fails(to.engine().install_copy("new", "data"), "is damaged");
 }

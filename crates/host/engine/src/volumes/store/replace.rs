@@ -10,7 +10,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, TryLockError};
+use std::sync::Arc;
 
 /// The volume that had the name when an import was admitted, or `None` if there was none.
 pub(crate) struct Admitted(Option<Arc<Entry>>);
@@ -107,10 +107,8 @@ impl Store {
             )));
         }
         // No container can mount the volume while this is held.
-        let busy = entry.as_ref().map(|entry| entry.busy.try_lock());
-        if matches!(busy, Some(Err(TryLockError::WouldBlock)))
-            || entry.as_deref().is_some_and(Entry::is_in_use)
-        {
+        let busy = entry.as_ref().map(|entry| entry.hold_if_idle());
+        if matches!(busy, Some(None)) {
             return Err(in_use(name, "a container that started during the import"));
         }
         let exists = self.has_content_directory(&index, name, &how)?;
