@@ -86,7 +86,9 @@ fn the_failovers_from_a_host_are_one_problem_for_a_quarter_of_an_hour() {
     };
     assert_eq!(
         said(HOUR / 5),
-        ["standbys have taken over a, b, because m1 did not answer; they lost no commit"]
+        [
+            "standbys have taken over a, b, because m1 did not answer; they lost no commit that had reached the volumes"
+        ]
     );
     assert!(said(HOUR / 4).is_empty());
 }

@@ -232,9 +232,17 @@ fn answers_before_writing(spec: &ServiceSpec) -> bool {
     let image = container.image.split('@').next().unwrap_or_default();
     let name = image.rsplit('/').next().and_then(|it| it.split(':').next());
     let is_redis = name.is_some_and(|it| REDIS_IMAGES.contains(&it))
-        || words
+        || (container
+            .command
             .iter()
-            .any(|it| it.ends_with("redis-server") || it.ends_with("valkey-server"));
+            .chain(&container.args)
+            .flat_map(|it| it.split_whitespace()))
+        .any(|it| {
+            matches!(
+                it.rsplit('/').next(),
+                Some("redis-server" | "valkey-server")
+            ) && !it.contains([':', '='])
+        });
     is_redis
         && (value_of("--appendonly"), value_of("--appendfsync")) != (Some("yes"), Some("always"))
 }

@@ -35,6 +35,13 @@ fn redis_is_told_to_write_before_it_answers() {
         ),
         (format!("image: redis/insight, {data}"), "", false),
         (format!("image: redis, {data}"), "=rounds", false),
+        (
+            format!(
+                "image: app, command: run redis://redis-server, environment: [HOST=redis-server], {data}"
+            ),
+            "",
+            false,
+        ),
         ("image: redis".into(), "", false),
     ] {
         let mut swarm = Swarm::with(&[]);
