@@ -122,9 +122,9 @@ fn a_lost_host_is_replaced_as_the_manual_says_and_its_copy_is_kept() -> Result<(
         },
     )?;
     story.step("an export has what a removed service saves last", || {
-        let create = "service create -d --name cache --mount src=cache,dst=/data busybox sh -c";
+        let create = "service create -d --name cache --mount src=cache,dst=/data";
         let saves = "trap 'sleep 2; echo saved >/data/dump; exit' TERM; : >/ready; sleep 1d & wait";
-        m1.cli_words(create, &[saves])?;
+        m1.cli_words(create, &[cluster_tests::hosts::IMAGE, "sh", "-c", saves])?;
         eventually("it runs", DEADLINE, || {
             m1.cli_words("service exec cache cat /ready", &[])
         })?;

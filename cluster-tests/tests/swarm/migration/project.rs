@@ -442,7 +442,10 @@ impl Shop {
     fn deploy(&self, reader: &Reader) -> Result<()> {
         fs::write(reader.dir().join("compose.yaml"), SHOP)?;
         reader.sh("cp checkout/.env checkout/app.conf .")?;
-        let check = reader.sh("starling migrate --from ssh://old --check shop")?;
+        let check = "starling migrate --from ssh://old --check shop";
+        let refused = reader.sh(&format!("! {check}"))?;
+        has_all(&refused, &["service db: it would get a newer"])?;
+        let check = reader.sh(&format!("{check} --accept db:image"))?;
         has_all(&check, &["deploy: rehearsed"])?;
         reader.sh("starling stack deploy --protect --detach=false shop")?;
         has_all(

@@ -96,12 +96,13 @@ fn registries(cluster: &Cluster) -> Result<Vec<Background>> {
     fs::write(cluster.dir().join("rootfs.tar"), rootfs_tar()?)?;
     let save = "starling import ../rootfs.tar $R/db:1; starling save -o ../db.tar $R/db:1";
     sh(cluster.host("m1"), save)?;
-    let fill = |host| {
-        let own = registry(host, REGISTRY, json!({}))?;
-        let push = "starling load -i ../db.tar; starling push $R/db:1; starling rmi $R/db:1";
-        sh(host, push).map(|_| own)
-    };
-    cluster.managers().map(fill).collect()
+    cluster.managers().map(registry_with_db).collect()
+}
+
+fn registry_with_db(host: &Host) -> Result<Background> {
+    let own = registry(host, REGISTRY, json!({}))?;
+    let push = "starling load -i ../db.tar; starling push $R/db:1; starling rmi $R/db:1";
+    sh(host, push).map(|_| own)
 }
 
 /// Its login script prints, and Docker's usual socket is that of the test.
@@ -170,11 +171,11 @@ impl Move<'_> {
             "echo REGISTRY={REGISTRY} >.env; echo PORT=8000 >app.conf; chmod 600 app.conf
             mkdir backups; echo the-passphrase-of-the-shop >passphrase; starling backup set $PWD/backups --passphrase-file passphrase"
         ))?;
-        let _own = registry(self.old, REGISTRY, json!({}))?;
+        let _own = registry_with_db(self.old)?;
         self.docker(&format!(
             "(cd {checkout}; tar -c .env app.conf compose*) | tar -x; chown 33 app.conf
             install -d -o 999 -g 999 -m 750 data data/empty; chmod 751 data; echo begin >data/sparse; truncate -s 9M data/sparse; echo end >>data/sparse
-            docker import {image} $R/db:1; docker push -q $R/db:1; docker import -c 'VOLUME /cache' {image} shop-web
+            docker pull -q $R/db:1; docker import -c 'VOLUME /cache' {image} shop-web
             MODE=live docker-compose up -d --no-build; docker exec shop-web-1 sh -c 'echo old | tee /uploads/first /cache/gone'"
         ))
         .map(drop)
