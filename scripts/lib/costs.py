@@ -15,7 +15,7 @@ import threading
 import time
 from collections.abc import Callable
 
-LARGE = bytes(4 << 20)
+LARGE = os.urandom(4 << 20)
 PORT = 5999
 TUNSETIFF, TUN_WITHOUT_HEADER = 0x400454CA, 0x1001
 
