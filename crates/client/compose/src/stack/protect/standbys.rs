@@ -293,7 +293,7 @@ fn summarize(work: &mut Work<'_>, standby: &str) {
     let mut warnings = Vec::new();
     if rows.iter().any(|it| it.standby == standby) {
         work.report.summary.push(match standby {
-            SYNC => "Standbys get every write, and take over by themselves. Writing many small files is about 8 times slower; --protect=rounds avoids that.".into(),
+            SYNC => "Standbys get every write, and take over by themselves. Each new file waits about five round trips for them; --protect=rounds avoids that.".into(),
             _ => "Standbys get a copy each minute, and take over by themselves. A lost host loses the writes since then, at most those of 5 minutes.".into(),
         });
         warnings.extend(match standby {
