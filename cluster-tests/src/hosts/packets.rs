@@ -130,6 +130,9 @@ pub fn forwarding_table(host: &Host) -> Result<ForwardingTable> {
         let neighbours = said(&["ip", "-j", "neighbour", "show", "nud", "permanent"])?;
         Ok((neighbours, said(&["bridge", "-j", "fdb", "show"])?))
     })?;
+    // The kernel gives each device a random address, which may have the prefix of an endpoint.
+    let devices = host.in_network(|| said(&["ip", "-j", "link"]))?;
+    let is_of_device = |mac: &str| list(&devices).any(|it| it["address"] == mac);
     let mut forwarding_table = ForwardingTable::new();
     for neighbour in list(&neighbours) {
         let device = neighbour["dev"].as_str().unwrap_or_default();
@@ -147,7 +150,7 @@ pub fn forwarding_table(host: &Host) -> Result<ForwardingTable> {
         let Some(network) = network.or(bridge.strip_prefix(BRIDGE)) else {
             continue;
         };
-        if !mac.starts_with(ENDPOINT) {
+        if !mac.starts_with(ENDPOINT) || is_of_device(&mac) {
             continue;
         }
         let forwarded = forwarding_table
