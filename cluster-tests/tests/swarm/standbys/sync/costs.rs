@@ -128,14 +128,16 @@ fn writes_beside_a_plain_volume() -> Result<()> {
 #[ignore = "scripts/bench protection"]
 fn the_pause_of_a_move_with_few_and_many_files() -> Result<()> {
     let hosts = Cluster::builder().managers(1).workers(2);
-    let swarm = Swarm::of(hosts, 8000)?;
+    let many = setting("STARLING_FILES", 50_000)?;
+    // ext4 has an inode for each 16 kB, and the former primary keeps its old copy beside the new one.
+    let swarm = Swarm::of(hosts, many / 16)?;
     swarm.cluster.load_image()?;
     let db = Database::on(
         swarm,
         "sqlite-normal",
         &format!("--label {LABEL} --stop-signal KILL"),
     )?;
-    for count in [10, setting("STARLING_FILES", 50_000)?] {
+    for count in [10, many] {
         let (primary, standby) = db.in_step()?;
         // In steps, because a command has a time limit.
         for first in (0..count).step_by(5000) {
