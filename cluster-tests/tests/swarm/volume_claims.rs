@@ -133,10 +133,14 @@ fn a_database_stays_with_its_volume() -> Result<()> {
     })?;
     story.step("an operator gives up the volume", || {
         manager.docker_words("node update --availability pause w1", &[])?;
-        eventually("the last task on w1 is rejected", DEADLINE, || {
+        manager.docker_words("service rm db", &[])?;
+        has_no_container(worker)?;
+        eventually("the last task on w1 has ended", DEADLINE, || {
             manager.cli_words("volume release data", &[])
         })?;
-        manager.docker_words("service update -d --force db", &[])?;
+        // The other volume of that name never had a claim. Once w1 has reported it, a task waits for it.
+        worker.cli_words("volume rm data", &[])?;
+        create(manager, "db", DB)?;
         has_started(manager, 1)
     })?;
     cluster.take_down()
