@@ -68,7 +68,7 @@ struct Row {
 pub(crate) struct Entry {
     volume: Volume,
     /// Held while its device is being mounted or unmounted, or its content copied from an image. An unresponsive server
-    /// can block that forever, so stops and removals do not wait for this lock.
+    /// can block that forever, so stops do not wait for this lock, and imports and removals only briefly.
     busy: Mutex<()>,
     /// The running containers that keep its device mounted. They are added under `busy`.
     mounted_for: Mutex<BTreeSet<String>>,
