@@ -8,7 +8,6 @@ mod damage;
 mod examine;
 mod files;
 mod holds;
-mod large;
 mod lock;
 mod maintain;
 mod open;
@@ -20,6 +19,7 @@ mod session;
 mod snapshots;
 mod tracked;
 mod walk;
+mod whole;
 
 use crate::protocol::{self, MESSAGE, Message, Request, Work};
 use crate::{Error, Inventory, Result};
@@ -73,7 +73,7 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
     let mut found = Inventory::default();
     match work {
         Work::BackUp(input, description) => {
-            found.backups = save::back_up(session, *input, &description)?;
+            found.backups = save::back_up(session, &input, &description)?;
         }
         Work::Refresh { server, live } => {
             found.refreshed = tracked::refresh(session, &volume_fs::Server(server), &live)?;

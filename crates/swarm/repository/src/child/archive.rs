@@ -1,11 +1,11 @@
 //! Sends a backup to the daemon: a directory as the tar that `volume export` would make, and a stream as it was.
 
 use super::blobs::{Blob, Blobs};
-use super::large::HOLE_BYTES;
 use super::lock::Purpose;
 use super::open::{damage, open};
 use super::session::Session;
 use super::walk::SPECIAL_BITS;
+use super::whole::HOLE_BYTES;
 use super::{packs, snapshots};
 use crate::protocol::DATA;
 use crate::{Error, ErrorKind, File, Result};

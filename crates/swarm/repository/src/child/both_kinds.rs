@@ -10,9 +10,6 @@ use rustic_core::repofile::{BlobType, IndexFile};
 use rustic_core::{BlobId, OpenStatus, Repository};
 use std::collections::BTreeSet;
 
-/// How the blob of every directory begins.
-pub(super) const TREE_START: &[u8] = br#"{"nodes":["#;
-
 /// Returns the content of each blob that the indexes list both as a directory and as data.
 pub(super) fn find(
     session: &Session,

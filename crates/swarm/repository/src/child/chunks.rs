@@ -5,21 +5,16 @@ use super::open::failure;
 use crate::{Error, Result};
 use rustic_cdc::{Polynom, Rabin64};
 use rustic_core::repofile::ConfigFile;
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::FileExt;
+use std::io::{self, Read};
 
 /// The bytes that the rolling hash covers.
 const WINDOW: usize = 64;
-/// The bytes of the chunks that one thread gets at a time. With that much work, starting the thread costs little.
-const BATCH_BYTES: usize = 4 << 20;
+/// The bytes that are read at once, besides those of the largest chunk.
+const READ_BYTES: usize = 4 << 20;
 /// The bytes of the largest chunk that a repository may ask for, which is restic's.
 const LARGEST_CHUNK: usize = 8 << 20;
 
-pub(super) struct Chunker<'a> {
-    file: &'a File,
-    /// The part of the file that was not read yet.
-    unread: std::ops::Range<u64>,
+pub(super) struct Chunker {
     /// The bytes that have been read, and belong to no chunk yet.
     buffer: Vec<u8>,
     min: usize,
@@ -32,8 +27,8 @@ pub(super) struct Chunker<'a> {
     remainders: [u64; 256],
 }
 
-impl<'a> Chunker<'a> {
-    pub(super) fn new(config: &ConfigFile, file: &'a File, size: u64) -> Result<Chunker<'a>> {
+impl Chunker {
+    pub(super) fn new(config: &ConfigFile) -> Result<Chunker> {
         let (polynomial, min, max) = (
             config.poly().map_err(failure)?,
             config.chunk_min_size(),
@@ -45,8 +40,6 @@ impl<'a> Chunker<'a> {
             ));
         }
         Ok(Chunker {
-            file,
-            unread: 0..size,
             buffer: Vec::new(),
             min,
             max,
@@ -57,24 +50,35 @@ impl<'a> Chunker<'a> {
         })
     }
 
-    /// The next batch of chunks.
-    pub(super) fn next(&mut self) -> io::Result<Option<Vec<Vec<u8>>>> {
-        let kept = self.buffer.len();
-        let more =
-            (self.unread.end - self.unread.start).min((BATCH_BYTES + self.max - kept) as u64);
-        self.buffer.resize(kept + more as usize, 0);
-        self.file
-            .read_exact_at(&mut self.buffer[kept..], self.unread.start)?;
-        self.unread.start += more;
-        let (mut batch, mut start) = (Vec::new(), 0);
-        while start < self.buffer.len().min(BATCH_BYTES) {
-            let rest = &self.buffer[start..self.buffer.len().min(start + self.max)];
-            let length = self.first_cut(rest);
-            batch.push(rest[..length].to_vec());
-            start += length;
+    /// Calls `emit` with each chunk of the input, and returns the input's length.
+    pub(super) fn cut(
+        &mut self,
+        mut input: impl Read,
+        mut emit: impl FnMut(&[u8]),
+    ) -> io::Result<u64> {
+        let mut total = 0;
+        loop {
+            let wanted = READ_BYTES + self.max - self.buffer.len();
+            let count = (input.by_ref().take(wanted as u64)).read_to_end(&mut self.buffer)?;
+            total += count as u64;
+            let has_ended = count < wanted;
+            let end = if has_ended {
+                self.buffer.len()
+            } else {
+                READ_BYTES
+            };
+            let mut start = 0;
+            while start < end {
+                let rest = &self.buffer[start..self.buffer.len().min(start + self.max)];
+                let length = self.first_cut(rest);
+                emit(&rest[..length]);
+                start += length;
+            }
+            self.buffer.drain(..start);
+            if has_ended {
+                return Ok(total);
+            }
         }
-        self.buffer.drain(..start);
-        Ok(Some(batch).filter(|batch| !batch.is_empty()))
     }
 
     fn first_cut(&self, data: &[u8]) -> usize {
@@ -99,5 +103,36 @@ impl<'a> Chunker<'a> {
             end += 1;
         }
         end
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Other lengths would make the first backup after an upgrade store every large file again.
+    #[test]
+    fn chunks_have_the_lengths_that_rustic_core_gave_them_whatever_is_read_at_once() {
+        let mut config = ConfigFile::new(2, Default::default(), 0x003D_A335_8B4D_C173);
+        (config.chunk_size, config.chunk_min_size) = (Some(128 << 10), Some(128 << 10));
+        config.chunk_max_size = Some(2 << 20);
+        let mut state = 1_u64;
+        let noise = (0..9 << 20).map(|_| {
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1);
+            (state >> 56) as u8
+        });
+        let data = Vec::from_iter(noise.chain(std::iter::repeat_n(1, 5 << 20)));
+        let (mut chunker, mut lengths) = (Chunker::new(&config).unwrap(), Vec::new());
+        let total = chunker.cut(&data[..], |chunk| lengths.push(chunk.len()));
+        assert_eq!(total.unwrap(), data.len() as u64);
+        assert_eq!(lengths[..4], [258_713, 258_672, 249_857, 248_622]);
+        let mut rest = &data[..];
+        for length in lengths {
+            assert_eq!(length, chunker.first_cut(&rest[..rest.len().min(2 << 20)]));
+            rest = &rest[length..];
+        }
+        assert!(rest.is_empty());
     }
 }

@@ -170,8 +170,6 @@ impl WriteBackend for Files {
     fn write_bytes(&self, kind: FileType, id: &Id, _: bool, parts: BytesList) -> RusticResult<()> {
         let (session, file, bytes) = (self.session, name(kind, id), parts.into_vec().concat());
         match kind {
-            // `snapshots::commit` writes the snapshot file, once the backup is complete.
-            FileType::Snapshot => {}
             // The `config` is written without a lock, because no repository exists before it.
             FileType::Config => session.or_fail(session.write(&file, bytes)),
             _ => session.or_fail(lock::change(session, || session.write(&file, bytes))),

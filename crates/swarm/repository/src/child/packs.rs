@@ -7,9 +7,12 @@ use crate::{Error, Result};
 use rustic_core::repofile::BlobType;
 use rustic_core::{FileType, Id};
 use serde::{Deserialize, Serialize};
+use zstd::bulk::{Compressor, Decompressor};
 
 /// The size at which a pack is full, and is written.
 const PACK_BYTES: usize = 16 << 20;
+/// The same for a pack with directories, which is read whole.
+const TREE_PACK_BYTES: usize = 4 << 20;
 /// The number of blobs at which a pack or an index is full. It keeps an index below restic's limit of 8 MiB.
 const MAX_BLOBS: usize = 20_000;
 /// The bytes of a pack besides its blobs and their entries: the header's nonce, its MAC and its length.
@@ -46,34 +49,40 @@ pub(super) fn id_of(bytes: &[u8]) -> Id {
     backup::file_id(bytes).parse().unwrap_or_default()
 }
 
-/// Compresses and encrypts a blob. Like rustic_core, it checks the result, because later backups will rely on it.
-pub(super) fn encode(
-    session: &Session,
-    kind: BlobType,
-    id: Id,
-    content: &[u8],
-) -> Result<(Entry, Vec<u8>)> {
-    let stored = session.encrypt(&zstd::bulk::compress(content, 0).map_err(Error::other)?)?;
-    let back = session
-        .key
-        .decrypt(&stored)
-        .and_then(|it| zstd::bulk::decompress(&it, content.len()).ok());
-    if back.as_deref() != Some(content) {
-        return Err(Error::other(
-            "data has changed while it was encrypted: check this host's memory",
-        ));
+/// Compresses and encrypts blobs. It keeps its contexts, because making them costs more than a small blob.
+pub(super) struct Encoder(Compressor<'static>, Decompressor<'static>);
+
+impl Encoder {
+    pub(super) fn new() -> Result<Encoder> {
+        let contexts = Compressor::new(0).and_then(|it| Ok(Encoder(it, Decompressor::new()?)));
+        contexts.map_err(Error::other)
     }
-    let uncompressed_length = Some(content.len().try_into().map_err(Error::other)?);
-    Ok((
-        Entry {
+
+    /// Like rustic_core, it checks the result, because later backups will rely on it.
+    pub(super) fn encode(
+        &mut self,
+        session: &Session,
+        kind: BlobType,
+        id: Id,
+        content: &[u8],
+    ) -> Result<(Entry, Vec<u8>)> {
+        let stored = session.encrypt(&self.0.compress(content).map_err(Error::other)?)?;
+        let back = session.key.decrypt(&stored);
+        let back = back.and_then(|it| self.1.decompress(&it, content.len()).ok());
+        if back.as_deref() != Some(content) {
+            return Err(Error::other(
+                "data has changed while it was encrypted: check this host's memory",
+            ));
+        }
+        let entry = Entry {
             id,
             kind,
             offset: 0,
             length: 0,
-            uncompressed_length,
-        },
-        stored,
-    ))
+            uncompressed_length: Some(content.len().try_into().map_err(Error::other)?),
+        };
+        Ok((entry, stored))
+    }
 }
 
 /// The content of a blob, unless it was changed. `size` is present if it is compressed.
@@ -109,7 +118,9 @@ impl Index {
     }
 
     pub(super) fn encode(&self, session: &Session) -> Result<Vec<u8>> {
-        session.encrypt(&serde_json::to_vec(self).map_err(Error::other)?)
+        let json = serde_json::to_vec(self).map_err(Error::other)?;
+        let packed = zstd::bulk::compress(&json, 0).map_err(Error::other)?;
+        session.encrypt(&[&[super::session::COMPRESSED][..], &packed].concat())
     }
 }
 
@@ -196,7 +207,8 @@ impl Writer<'_> {
 
     /// Encodes a blob, and adds it to a pack. `content` must not be empty.
     pub(super) fn add(&mut self, kind: BlobType, content: &[u8]) -> Result<Id> {
-        let (entry, stored) = encode(self.session, kind, id_of(content), content)?;
+        let (entry, stored) =
+            Encoder::new()?.encode(self.session, kind, id_of(content), content)?;
         self.copy(entry, &stored)?;
         Ok(entry.id)
     }
@@ -209,7 +221,8 @@ impl Writer<'_> {
         entry.length = stored.len().try_into().map_err(Error::other)?;
         bytes.extend_from_slice(stored);
         entries.push(entry);
-        match bytes.len() >= PACK_BYTES || entries.len() >= MAX_BLOBS {
+        let full = [PACK_BYTES, TREE_PACK_BYTES][usize::from(number)];
+        match bytes.len() >= full || entries.len() >= MAX_BLOBS {
             true => self.write_pack(number),
             false => Ok(()),
         }

@@ -3,34 +3,29 @@
 use super::blobs::{Blobs, Kinds};
 use super::files::Files;
 use super::lock::Purpose;
-use super::open::{damage as unreadable, failure, open};
+use super::open::{damage as unreadable, open};
 use super::session::Session;
 use super::tracked::TreeBuilder;
-use super::walk::{self, Entry, Walk};
-use super::{damage, holds, hour_of, large, receive, snapshots};
+use super::walk::{self, Walk};
+use super::{damage, holds, hour_of, receive, snapshots, whole};
 use crate::protocol::{Input, Message};
 use crate::retention::MANY_BACKUPS;
 use crate::{Backup, Description, Error, ErrorKind, Inventory, Result};
 use model::Timestamp;
 use rustic_core::repofile::{Metadata, Node, NodeType, SnapshotFile};
-use rustic_core::{BackupOptions, FileType, Id, OpenStatus, ReadSource, Repository, RusticResult};
+use rustic_core::{FileType, Id, OpenStatus, Repository};
 use std::collections::BTreeSet;
 use std::io::{self, Cursor, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Stores a directory or a stream. Returns [`crate::Made::others`], followed by the new backup.
 pub(super) fn back_up(
     session: &'static Session,
-    input: Input,
+    input: &Input,
     description: &Description,
 ) -> Result<Vec<Backup>> {
-    let source = Entries {
-        session,
-        input,
-        at: description.at,
-    };
     let (stored, last, mut snapshot);
     let mut catalog = None;
     if let Input::Directory {
@@ -39,7 +34,7 @@ pub(super) fn back_up(
         partial: Some(copy),
         shortcut,
         ..
-    } = &source.input
+    } = input
     {
         let mut builder = TreeBuilder::open(session, copy, live, shortcut.as_ref())?;
         snapshots::Listing {
@@ -57,11 +52,28 @@ pub(super) fn back_up(
         let packs = super::files::list(session, FileType::Pack)?;
         read_back(session, packs, &stored, None, description.at);
         snapshot = snapshots::describe(description, last)?;
-        let parent = stored.backups.last().map(|it| it.id.clone());
-        snapshot = archive(repository, &files, &source, parent, &snapshot)?;
+        let backup = WholeBackup {
+            session,
+            files,
+            at: description.at,
+        };
+        match input {
+            Input::Stream(name) => backup.stream(repository, name, &mut snapshot)?,
+            Input::Directory {
+                snapshot: root,
+                live,
+                ..
+            } => {
+                // Without the live volume, nothing shows that a file is unchanged.
+                let previous = live.as_ref().and(stored.backups.last());
+                let previous = previous.map(|it| snapshots::get(session, &it.id));
+                let (live, previous) = (live.as_deref(), previous.transpose()?);
+                backup.directory(repository, root, live, previous, &mut snapshot)?;
+            }
+        }
     }
     let mut shrunk_from = None;
-    if let Input::Directory { max_shrink, .. } = source.input {
+    if let Input::Directory { max_shrink, .. } = *input {
         // The daemon answers with an empty frame. If it finds that the copy has changed, or dies, the socket is closed
         // instead, and nothing is committed.
         session.tell(&Message::HasRead);
@@ -113,108 +125,71 @@ fn skips_upkeep(stored: &Inventory, at: Timestamp) -> bool {
     stored.backups.len() > MANY_BACKUPS && stored.backups.last().is_some_and(is_same_hour)
 }
 
-/// Stores a whole copy or a stream with rustic_core.
-fn archive(
-    repository: Repository<OpenStatus>,
-    files: &Arc<Files>,
-    source: &Entries,
-    parent: Option<String>,
-    described: &SnapshotFile,
-) -> Result<SnapshotFile> {
-    let session = source.session;
-    let warnings: &Warnings = Box::leak(Box::new(Warnings {
-        session,
-        lacks_parent: AtomicBool::new(false),
-    }));
-    log::set_logger(warnings).map_err(Error::other)?;
-    log::set_max_level(log::LevelFilter::Warn);
-
-    let mut options = BackupOptions::default();
-    // rustic_core 0.13 inverts this option: it compares inodes only if the option is set.
-    options.parent_opts.ignore_inode = true;
-    if matches!(source.input, Input::Directory { live: Some(_), .. }) {
-        options.parent_opts.parents.extend(parent);
-    }
-    options.parent_opts.force = options.parent_opts.parents.is_empty();
-    let archive = |repository: Repository<OpenStatus>, options: &BackupOptions| {
-        let repository = repository.to_indexed_ids().map_err(unreadable(session))?;
-        let archived = repository.archive(options, source, described.clone(), &[source.path()]);
-        Ok::<_, Error>((archived.map_err(failure)?, repository.drop_index()))
-    };
-    let index = |repository: Repository<OpenStatus>| {
-        let repository = repository.to_indexed().map_err(unreadable(session))?;
-        Ok::<_, Error>(Blobs::new(session, repository, files.clone()))
-    };
-    let (mut snapshot, repository) = archive(repository, &options)?;
-    // In two cases the new snapshot may lack a blob, and must be verified. If a new file and a new directory have the same
-    // bytes, rustic_core may store only the first. And the snapshot may refer to directories of the previous backup that
-    // cannot be read.
-    let may_lack_blob = session.has_read_tree.load(SeqCst) || warnings.lacks_parent.load(SeqCst);
-    if let Input::Directory { snapshot: root, .. } = &source.input
-        && (may_lack_blob || session.has_skipped_file.load(SeqCst))
-    {
-        let verify = |blobs: &Blobs, tree| blobs.verify(tree, Kinds::Exact, &mut BTreeSet::new());
-        let mut blobs = index(repository)?;
-        match verify(&blobs, snapshot.tree) {
-            Err(error) if error.kind == ErrorKind::Damaged => {
-                // With the new indexes, only the blobs that are still missing are stored.
-                options.parent_opts.force = true;
-                let (again, repository) = archive(blobs.repository.drop_index(), &options)?;
-                (snapshot, blobs) = (again, index(repository)?);
-                verify(&blobs, snapshot.tree)?;
-            }
-            verified => verified?,
-        }
-        if session.has_skipped_file.load(SeqCst) {
-            large::complete(session, &blobs, root, &mut snapshot)?;
-        }
-    }
-    Ok(snapshot)
-}
-
-/// Receives the failures that rustic_core only logs.
-struct Warnings {
+/// A backup of a whole copy, or of a stream.
+struct WholeBackup {
     session: &'static Session,
-    /// Whether a part of the previous backup is missing.
-    lacks_parent: AtomicBool,
-}
-
-impl log::Log for Warnings {
-    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
-        true
-    }
-
-    fn log(&self, record: &log::Record<'_>) {
-        match record.target() {
-            "rustic_core::archiver" => {
-                let text = format!("a file could not be stored ({})", record.args());
-                self.session.fail(Error::other(text));
-            }
-            "rustic_core::archiver::parent" => self.lacks_parent.store(true, SeqCst),
-            _ => {}
-        }
-    }
-
-    fn flush(&self) {}
-}
-
-struct Entries {
-    session: &'static Session,
-    input: Input,
+    files: Arc<Files>,
     at: Timestamp,
 }
 
-impl Entries {
-    fn path(&self) -> PathBuf {
-        match &self.input {
-            Input::Directory { .. } => walk::ROOT.into(),
-            Input::Stream(name) if matches!(name.as_str(), "" | "." | "..") => "/data".into(),
-            Input::Stream(name) => Path::new("/").join(name.replace('/', "_")),
+impl WholeBackup {
+    fn index(&self, repository: Repository<OpenStatus>) -> Result<Blobs> {
+        let repository = repository.to_indexed().map_err(unreadable(self.session))?;
+        Ok(Blobs::new(self.session, repository, self.files.clone()))
+    }
+
+    fn directory(
+        &self,
+        repository: Repository<OpenStatus>,
+        root: &Path,
+        live: Option<&Path>,
+        previous: Option<SnapshotFile>,
+        snapshot: &mut SnapshotFile,
+    ) -> Result<()> {
+        let session = self.session;
+        let store = |blobs: &Blobs, previous, snapshot: &mut SnapshotFile| {
+            session.bytes.store(0, Relaxed);
+            let walk = Walk::new(session, root, live, self.at);
+            whole::store(blobs, snapshot, |reader| reader.directory(walk, previous))
+        };
+        snapshot.paths.add(walk::ROOT.into());
+        let blobs = self.index(repository)?;
+        let is_previous_intact = std::thread::scope(|scope| {
+            // Only the progress needs the total, so a thread that cannot start is no error.
+            let _ = std::thread::Builder::new().spawn_scoped(scope, || {
+                let sizes = Walk::new(session, root, None, self.at).map(|it| it.node.meta.size);
+                session.expect(sizes.fold(0, u64::saturating_add));
+            });
+            store(&blobs, previous.map(|it| it.tree), snapshot)
+        });
+        if is_previous_intact {
+            return Ok(());
+        }
+        // The snapshot may refer to directories of the previous backup that cannot be read.
+        let verify = |blobs: &Blobs, tree| blobs.verify(tree, Kinds::Exact, &mut BTreeSet::new());
+        let blobs = self.index(blobs.repository.drop_index())?;
+        match verify(&blobs, snapshot.tree) {
+            Err(error) if error.kind == ErrorKind::Damaged => {
+                // With the new indexes, only the blobs that are still missing are stored.
+                let blobs = self.index(blobs.repository.drop_index())?;
+                store(&blobs, None, snapshot);
+                verify(&self.index(blobs.repository.drop_index())?, snapshot.tree)
+            }
+            verified => verified,
         }
     }
 
-    fn stream(&self) -> Entry {
-        let time = Some(walk::time(0, self.at.0));
+    fn stream(
+        &self,
+        repository: Repository<OpenStatus>,
+        name: &str,
+        snapshot: &mut SnapshotFile,
+    ) -> Result<()> {
+        let name = match name {
+            "" | "." | ".." => "data".into(),
+            name => name.replace('/', "_"),
+        };
+        let (path, time) = (format!("/{name}"), Some(walk::time(0, self.at.0)));
         let metadata = Metadata {
             mode: Some(0o600),
             mtime: time,
@@ -222,44 +197,17 @@ impl Entries {
             ctime: time,
             ..Metadata::default()
         };
-        let path = self.path();
-        let stream = Stream {
+        let node = Node::new_node(name.as_ref(), NodeType::File, metadata);
+        let input = Stream {
             session: self.session,
             frame: Some(Cursor::default()),
         };
-        Entry {
-            node: Node::new_node(
-                path.file_name().unwrap_or_default(),
-                NodeType::File,
-                metadata,
-            ),
-            open: Some(walk::content(self.session, path.clone(), Box::new(stream))),
-            path,
-        }
-    }
-}
-
-impl ReadSource for Entries {
-    type Open = walk::Content;
-    type Iter = Box<dyn Iterator<Item = RusticResult<Entry>> + Send>;
-
-    fn size(&self) -> RusticResult<Option<u64>> {
-        Ok(match &self.input {
-            Input::Directory { snapshot, .. } => {
-                let entries = Walk::new(self.session, snapshot, None, self.at);
-                Some(entries.fold(0, |sum, entry| entry.node.meta.size.saturating_add(sum)))
-            }
-            Input::Stream(_) => None,
-        })
-    }
-
-    fn entries(&self) -> Self::Iter {
-        match &self.input {
-            Input::Directory { snapshot, live, .. } => {
-                Box::new(Walk::new(self.session, snapshot, live.as_deref(), self.at).map(Ok))
-            }
-            Input::Stream(_) => Box::new(std::iter::once(Ok(self.stream()))),
-        }
+        whole::store(&self.index(repository)?, snapshot, |reader| {
+            let read = reader.stream(node, input);
+            read.map_err(|error| walk::unreadable(path.as_ref(), &error))
+        });
+        snapshot.paths.add(path);
+        Ok(())
     }
 }
 
@@ -277,6 +225,7 @@ impl Read for Stream {
                 return frame.read(buffer);
             }
             let next = receive(&self.session.socket)?;
+            self.session.step();
             self.frame = (!next.is_empty()).then(|| Cursor::new(next));
         }
         Ok(0)

@@ -32,7 +32,7 @@ const MAX_NAME_BYTES: usize = 255;
 /// The bytes of the largest snapshot or lock, also once it is decompressed. Most of it is the volume's labels.
 pub(super) const MAX_JSON_BYTES: usize = 4 << 20;
 /// The first byte of a decrypted snapshot, lock or index, if its JSON is compressed.
-const COMPRESSED: u8 = 2;
+pub(super) const COMPRESSED: u8 = 2;
 
 /// The folders that need not be listed, and their files.
 #[derive(Default)]
@@ -51,10 +51,6 @@ pub(super) struct Session {
     pub(super) bytes: AtomicU64,
     pub(super) total: AtomicU64,
     pub(super) steps: AtomicU64,
-    /// Whether a file was read that may have the bytes of a directory's blob.
-    pub(super) has_read_tree: AtomicBool,
-    /// Whether a large file still needs its content.
-    pub(super) has_skipped_file: AtomicBool,
     /// Whether the work is a check, whose failure is recorded.
     pub(super) is_checking: AtomicBool,
     /// The packs that this process has found changed.
@@ -98,8 +94,6 @@ impl Session {
             bytes: AtomicU64::new(0),
             total: AtomicU64::new(0),
             steps: AtomicU64::new(0),
-            has_read_tree: AtomicBool::new(false),
-            has_skipped_file: AtomicBool::new(false),
             is_checking: AtomicBool::new(false),
             changed_packs: Mutex::default(),
             noted: Mutex::new(None),

@@ -1,29 +1,27 @@
 //! The files of a snapshot as restic's nodes, in the order of their names. No symlink is followed.
 //! A volume that a restore could not unpack is refused.
 //!
-//! rustic_core skips a file whose size, times and inode are the same as in the previous backup. A snapshot's files are
+//! A backup skips a file whose size, times and inode are the same as in the previous backup. A snapshot's files are
 //! copies, with new inodes and change times. So both are taken from the file in the live volume, if that has provably not
 //! changed since it was copied.
 
-use super::both_kinds::TREE_START;
 use super::session::Session;
-use super::{large, now};
+use super::{now, whole};
 use crate::Error;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use model::Timestamp;
+use rustic_core::jiff;
 use rustic_core::repofile::{Metadata, Node, NodeType};
-use rustic_core::{ReadSourceEntry, jiff};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read};
+use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 /// Where restic shows the volume's root.
@@ -34,8 +32,6 @@ const SETTLED: Duration = Duration::from_secs(5 * 60);
 /// The first and the last Unix time of the years 1 to 9998, which both restic and rustic_core can read.
 const MIN_TIME: i64 = -62_135_596_800;
 const MAX_TIME: i64 = 253_370_764_799;
-/// The bytes that are read from a file at once.
-const BUFFER_BYTES: u64 = 256 << 10;
 /// The kernel's limit in bytes on an extended attribute's value, and on the list of their names.
 const MAX_ATTRIBUTE: usize = 64 << 10;
 /// The deepest level of directories. Each level keeps files open, both here and in a restore.
@@ -59,22 +55,22 @@ const GO_DEVICE: u32 = 1 << 26;
 const GO_FIFO: u32 = 1 << 25;
 const GO_CHARACTER: u32 = 1 << 21;
 
-pub(super) type Entry = ReadSourceEntry<Content>;
+pub(super) struct Entry {
+    /// The path that errors show.
+    pub(super) path: PathBuf,
+    pub(super) node: Node,
+}
 
 pub(super) struct Walk {
     session: &'static Session,
     root: Option<Entry>,
     stack: Vec<Directory>,
-    /// A short substitute for the path of the current directory. rustic_core keeps the path of every level in memory, but
-    /// needs it only to tell a directory from the previous one: it stores the names in the nodes. So each component is `0`
-    /// or `1`.
-    alias: PathBuf,
     /// The bytes of holes so far.
     holes: u64,
     /// A file with this change time or a later one may differ from its copy. See [`SETTLED`].
     unsettled: jiff::Timestamp,
     /// The change time that is stored for a file that may differ from the one in the live volume. No earlier or later
-    /// backup has this time, so rustic_core never skips the file.
+    /// backup has this time, so the file is never skipped.
     unique: jiff::Timestamp,
     /// The files with several names, by their device and inode in the copy.
     links: BTreeMap<(u64, u64), LinkedFile>,
@@ -96,8 +92,6 @@ struct Directory {
     path: PathBuf,
     /// The bytes of its full path.
     length: usize,
-    /// The number of its subdirectories that have been entered.
-    entered: usize,
     copy: Arc<File>,
     /// The same directory in the volume, if it is certainly the same.
     live: Option<File>,
@@ -114,9 +108,8 @@ fn changed(file: &fs::Metadata) -> jiff::Timestamp {
     time(file.ctime(), file.ctime_nsec())
 }
 
-fn unreadable(session: &Session, path: &Path, error: &io::Error) -> ! {
-    let path = path.display();
-    session.fail(Error::other(format!("cannot read {path}: {error}")))
+pub(super) fn unreadable(path: &Path, error: &io::Error) -> Error {
+    Error::other(format!("cannot read {}: {error}", path.display()))
 }
 
 impl Walk {
@@ -130,7 +123,6 @@ impl Walk {
             session,
             root: None,
             stack: Vec::new(),
-            alias: ROOT.into(),
             holes: 0,
             unsettled: time(0, (at - SETTLED).0),
             unique: time(0, now().0),
@@ -144,7 +136,7 @@ impl Walk {
             let root = walk.entry(&copy, OsStr::new("."), None, path.clone())?;
             walk.enter(path, 1, copy, live).map(|()| root)
         });
-        walk.root = root.unwrap_or_else(|error| unreadable(session, snapshot, &error));
+        walk.root = root.unwrap_or_else(|error| session.fail(unreadable(snapshot, &error)));
         walk
     }
 
@@ -185,7 +177,6 @@ impl Walk {
         self.stack.push(Directory {
             path,
             length,
-            entered: 0,
             copy,
             live,
             names,
@@ -214,12 +205,11 @@ impl Walk {
         path: &Path,
     ) -> io::Result<Option<Entry>> {
         let (live, original) = self.original(name).unzip();
-        let Some(mut entry) = self.entry(parent, name, original.as_ref(), path.into())? else {
+        let Some(entry) = self.entry(parent, name, original.as_ref(), path.into())? else {
             return Ok(None);
         };
         let (depth, length) = (self.stack.len(), self.length_of(name));
-        let Some(above) = self.stack.last_mut().filter(|_| entry.node.is_dir()) else {
-            entry.path = self.alias.join("file");
+        let Some(above) = self.stack.last().filter(|_| entry.node.is_dir()) else {
             return Ok(Some(entry));
         };
         if depth > MAX_DEPTH {
@@ -227,9 +217,6 @@ impl Walk {
                 "directories are nested more than {MAX_DEPTH} deep: remove the deepest"
             )));
         }
-        above.entered += 1;
-        self.alias.push(["0", "1"][above.entered % 2]);
-        entry.path.clone_from(&self.alias);
         let shown = match above.path.as_os_str().len() < MAX_SHOWN_BYTES {
             true => path.into(),
             false => above.path.with_file_name("..."),
@@ -280,30 +267,18 @@ impl Walk {
             extended_attributes: serde_json::from_value(attributes.into())?,
             ..Metadata::default()
         };
-        let mut open = None;
         if copy.is_file() {
             let facts = |it: &fs::Metadata| (it.is_file(), it.len(), it.mtime(), it.mtime_nsec());
             let original = original.filter(|original| facts(original) == facts(&copy));
             meta.ctime = Some(original.map_or(self.unique, changed));
             (meta.inode, meta.size) = (original.map_or(0, MetadataExt::ino), copy.len());
-            let file = LazyFile {
-                parent: parent.clone(),
-                name: name.into(),
-                left: copy.len(),
-                file: None,
-            };
-            let holes = large::holes(&copy);
+            let holes = whole::holes(&copy);
             self.holes = self.holes.saturating_add(holes.unwrap_or(0));
             if self.holes > MAX_HOLES_TIB << 40 {
                 return Err(io::Error::other(format!(
                     "the volume's sparse files have more than {MAX_HOLES_TIB} TiB of holes: shorten them"
                 )));
             }
-            let data: Box<dyn Read + Send> = match copy.len() >= large::MIN_BYTES {
-                true => Box::new(Skipped(self.session)),
-                false => Box::new(file),
-            };
-            open = Some(content(self.session, path.clone(), data));
         }
         if !copy.is_dir() {
             meta.links = copy.nlink();
@@ -327,7 +302,7 @@ impl Walk {
             ));
         }
         let node = Node::new_node(path.file_name().unwrap_or_default(), kind, meta);
-        Ok(Some(Entry { path, node, open }))
+        Ok(Some(Entry { path, node }))
     }
 
     /// Returns a file's extended attributes, and the bytes that they take in a tar header. They are in restic's JSON,
@@ -365,90 +340,13 @@ impl Iterator for Walk {
             let directory = self.stack.last_mut()?;
             let Some(name) = directory.names.pop() else {
                 self.stack.pop();
-                self.alias.pop();
                 continue;
             };
             let (parent, path) = (directory.copy.clone(), directory.path.join(&name));
             let visited = self.visit(&parent, &name, &path);
-            next = visited.unwrap_or_else(|error| unreadable(self.session, &path, &error));
+            next = visited.unwrap_or_else(|error| self.session.fail(unreadable(&path, &error)));
             self.session.step();
         }
         next
-    }
-}
-
-/// Stands for a file whose content [`large`] adds afterwards.
-struct Skipped(&'static Session);
-
-impl Read for Skipped {
-    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
-        self.0.has_skipped_file.store(true, SeqCst);
-        Ok(0)
-    }
-}
-
-/// A file that is opened only if it is read.
-struct LazyFile {
-    parent: Arc<File>,
-    name: OsString,
-    left: u64,
-    file: Option<BufReader<File>>,
-}
-
-impl Read for LazyFile {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let file = match &mut self.file {
-            Some(file) => file,
-            None => {
-                let flags = OFlags::RDONLY | OFlags::NONBLOCK;
-                let file = rooted::open_real(&self.parent, self.name.as_bytes(), flags)?;
-                let capacity = self.left.min(BUFFER_BYTES) as usize;
-                self.file
-                    .insert(BufReader::with_capacity(capacity, file.into()))
-            }
-        };
-        let count = file.read(buffer)?;
-        let left = self.left.checked_sub(count as u64);
-        let left = left.filter(|left| count > 0 || *left == 0);
-        self.left = left.ok_or_else(|| io::Error::other("its size has changed"))?;
-        Ok(count)
-    }
-}
-
-/// The content of a file or a stream, as rustic_core reads it. Each read fills the whole buffer, because after a short read
-/// the chunker shrinks its buffer permanently.
-pub(super) struct Content {
-    session: &'static Session,
-    path: PathBuf,
-    data: Box<dyn Read + Send>,
-}
-
-pub(super) fn content(
-    session: &'static Session,
-    path: PathBuf,
-    data: Box<dyn Read + Send>,
-) -> Content {
-    Content {
-        session,
-        path,
-        data,
-    }
-}
-
-impl Read for Content {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut filled = 0;
-        while filled < buffer.len() {
-            match self.data.read(&mut buffer[filled..]) {
-                Ok(0) => break,
-                Ok(count) => filled += count,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => unreadable(self.session, &self.path, &error),
-            }
-        }
-        if buffer[..filled].starts_with(TREE_START) {
-            self.session.has_read_tree.store(true, SeqCst);
-        }
-        Ok(filled)
     }
 }

@@ -194,7 +194,7 @@ async fn single_files_are_listed_and_read_without_following_symlinks() {
 }
 
 #[tokio::test]
-async fn a_large_file_shares_its_blobs_with_a_small_one_that_rustic_has_cut() {
+async fn a_file_that_has_grown_shares_its_blobs_with_the_previous_backup() {
     let (it, start) = (Fixture::new(), noise(1, 9 << 20));
     it.write("file", &start);
     it.back_up().await.unwrap();
