@@ -68,3 +68,30 @@ impl Entry {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_hold_of_an_idle_volume_is_waited_for_but_a_mount_is_not() {
+        let entry = Entry::new(Volume {
+            name: "data".into(),
+            labels: Default::default(),
+            options: Default::default(),
+            created_at: crate::clock::now(),
+            owner: None,
+            mountpoint: Default::default(),
+        });
+        let look = lock(&entry.busy);
+        assert!(entry.hold_if_idle().is_none());
+        std::thread::scope(|scope| {
+            let waiter = scope.spawn(|| entry.hold_if_idle().is_some());
+            std::thread::sleep(BUSY_PATIENCE / 50);
+            drop(look);
+            assert!(waiter.join().unwrap());
+        });
+        lock(&entry.mounted_for).insert("container".into());
+        assert!(entry.hold_if_idle().is_none());
+    }
+}

@@ -36,22 +36,16 @@ impl DiskWatches {
 impl Engine {
     /// Logs and returns why the server of one of a container's volumes has failed, if one has.
     pub(crate) async fn server_failure(&self, container: &Container) -> Option<String> {
-        let servers = container
-            .volume_names()
-            .filter_map(|name| Some((self.0.volumes.server_of(&name)?, name)));
-        for (server, volume) in Vec::from_iter(servers) {
-            let failure = isolation::plain::spawn_blocking(move || server.failure()).await;
-            if let Ok(Some(Failure { cause, log })) = failure {
-                tracing::error!(
-                    volume,
-                    container = container.id,
-                    log,
-                    "a volume's server {cause}"
-                );
-                return Some(format!("the server of volume {volume} {cause}"));
-            }
-        }
-        None
+        let (engine, id) = (self.clone(), container.id.clone());
+        let volumes = Vec::from_iter(container.volume_names());
+        let look = move || {
+            volumes.into_iter().find_map(|volume| {
+                let Failure { cause, log } = engine.0.volumes.server_of(&volume)?.failure()?;
+                tracing::error!(volume, container = id, log, "a volume's server {cause}");
+                Some(format!("the server of volume {volume} {cause}"))
+            })
+        };
+        isolation::plain::spawn_blocking(look).await.ok()?
     }
 
     /// A warning for each volume with a slow standby, or whose writers mostly wait for theirs.
