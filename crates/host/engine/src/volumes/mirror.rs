@@ -41,7 +41,9 @@ pub(super) use live::LiveTree;
 pub(super) use metadata::set_nocow;
 pub(super) use partial::Partial;
 pub(super) use receive::Receiver;
-pub(super) use send::{Sender, changed, fingerprint, measure, read, settle};
+pub(super) use send::{
+    Sender, changed, fingerprint, fingerprint_and_last_change, measure, read, settle,
+};
 pub(super) use stack::identity;
 use writes::Writes;
 

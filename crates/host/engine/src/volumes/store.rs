@@ -10,7 +10,7 @@ mod stamp;
 mod upload;
 mod vacate;
 
-pub(super) use last_round::LastRound;
+pub(super) use last_round::{LastRound, LastStreamedRound};
 pub(super) use moves::Leaving;
 pub use served::DiskWatches;
 pub(super) use served::SERVED;

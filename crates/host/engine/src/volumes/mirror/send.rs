@@ -127,7 +127,12 @@ pub(crate) fn measure(root: &File) -> io::Result<u64> {
 /// A hash that changes with any change that a program makes to a tree. It is stored on disk, so it leaves out the device
 /// number, which a reboot may change.
 pub(crate) fn fingerprint(root: &File) -> io::Result<Hash> {
-    let mut sum = Hash::default();
+    fingerprint_and_last_change(root).map(|(sum, _)| sum)
+}
+
+/// Returns the [`fingerprint`], and the latest change time in the tree, as seconds and nanoseconds.
+pub(crate) fn fingerprint_and_last_change(root: &File) -> io::Result<(Hash, (i64, i64))> {
+    let (mut sum, mut last) = (Hash::default(), (i64::MIN, 0));
     walk(root, &|| false, |found| {
         if let Some(Found { path, stat, .. }) = found {
             let facts = [
@@ -137,10 +142,11 @@ pub(crate) fn fingerprint(root: &File) -> io::Result<Hash> {
                 stat.ctime_nsec().cast_unsigned(),
             ];
             sum = hash(&[&sum, &path, facts.map(u64::to_be_bytes).as_flattened()]);
+            last = last.max((stat.ctime(), stat.ctime_nsec()));
         }
         Ok(())
     })?;
-    Ok(sum)
+    Ok((sum, last))
 }
 
 /// Calls `visit` for the root and for all below it, and with `None` at the end of each directory. Entries that vanish are

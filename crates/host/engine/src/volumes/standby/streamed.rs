@@ -17,7 +17,7 @@ use super::{RoundOptions, Standbys, check, convert, remove, step};
 use crate::engine::Engine;
 use crate::volumes::Transfer;
 use crate::volumes::mirror::{self, Fields, Frame, seal};
-use crate::volumes::store::{LastRound, Leaving};
+use crate::volumes::store::{LastStreamedRound, Leaving};
 use isolation::lock;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +38,8 @@ const ROUND: u64 = 4;
 const COMPARED_ROUND: u64 = 5;
 /// How long a takeover looks for damage. The service is down meanwhile.
 const CHECK_LIMIT: Duration = Duration::from_secs(2);
+/// The same for a move, which has compared all of the copy shortly before.
+pub(super) const MOVE_CHECK_LIMIT: Duration = Duration::from_millis(100);
 
 /// The last connection of a volume, and its state.
 pub(super) struct Stream {
@@ -74,6 +76,11 @@ impl Standbys {
 
     /// Closes the streams of a copy, and leaves only its last complete trees. Any damage that is found in them is noted.
     pub(super) fn end_streams(&self, directory: &Path) -> io::Result<()> {
+        self.end_streams_within(directory, CHECK_LIMIT)
+    }
+
+    /// As [`Standbys::end_streams`], but it looks for damage only for this long.
+    pub(super) fn end_streams_within(&self, directory: &Path, limit: Duration) -> io::Result<()> {
         let (mut replicas, next) = (self.disconnect(directory)?, directory.join(NEXT));
         if next.try_exists()? {
             for entry in std::fs::read_dir(&next)? {
@@ -82,7 +89,7 @@ impl Standbys {
                 replicas.entry(name).or_insert(replica);
             }
         }
-        let until = Instant::now() + CHECK_LIMIT;
+        let until = Instant::now() + limit;
         (replicas.values()).try_for_each(|it| lock(it).settle(until))?;
         remove(&next)
     }
@@ -270,7 +277,7 @@ impl Engine {
                     leaving.push((Leaving::watch(self, name)?, root));
                 }
                 if options.is_down() && is_compared {
-                    last_rounds.extend(LastRound::begin(self, name));
+                    last_rounds.extend(LastStreamedRound::begin(self, name));
                 }
                 self.0
                     .volumes
@@ -281,14 +288,12 @@ impl Engine {
             leaving
                 .iter()
                 .try_for_each(|(leaving, root)| leaving.check(root))?;
-            last_rounds.iter().for_each(LastRound::record);
             Frame::Header(serde_json::to_vec(&header)?).write(&mut socket)?;
             wire::expect(&mut socket, wire::COMMITTED)
         };
-        serve().map_err(|error| {
-            last_rounds.iter().for_each(LastRound::withdraw);
-            wire::give_up(error, &mut socket)
-        })
+        serve().map_err(|error| wire::give_up(error, &mut socket))?;
+        last_rounds.into_iter().for_each(LastStreamedRound::finish);
+        Ok(())
     }
 
     /// Waits until the copy has all that was written before this call, and records that. `is_compared` says that

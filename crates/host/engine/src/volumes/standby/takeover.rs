@@ -255,10 +255,15 @@ impl Engine {
                     check_whole(directory, &record)?;
                     record.write(directory)?;
                 }
-                self.0.volumes.standbys.end_streams(directory)?;
-                reading
-                    .filter(|_| !record.is_streamed)
-                    .map_or(Ok(()), |limit| read_for(directory, &record, limit))?;
+                let standbys = &self.0.volumes.standbys;
+                if let Some(limit) = reading {
+                    standbys.end_streams(directory)?;
+                    if !record.is_streamed {
+                        read_for(directory, &record, limit)?;
+                    }
+                } else {
+                    standbys.end_streams_within(directory, super::streamed::MOVE_CHECK_LIMIT)?;
+                }
                 build_in_steps(directory, &record, false, step)?;
             }
             for name in remaining(directory, &record)? {

@@ -2,16 +2,19 @@
 //! leader's word that it is [spare](model::volume::moves::Spare), with its fingerprint since then.
 //!
 //! `<data root>/volumes/<name>/last-round` has the volume's fingerprint from before a last round. The file stays with the
-//! retired copy, and is removed when a container mounts the copy. Without the file, a copy is deleted only after a comparison.
+//! retired copy, and is removed when a container mounts the copy. It is empty until a [`LastStreamedRound`] has finished.
+//! Without the file, a copy is deleted only after a comparison.
 
 use super::lock;
 use crate::engine::Engine;
 use crate::volumes::VolumeMark;
 use crate::volumes::copies::RETIRED_LABEL;
-use crate::volumes::mirror::{Hash, fingerprint, is_contained};
+use crate::volumes::mirror::{Hash, fingerprint, fingerprint_and_last_change, is_contained};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime};
 
 const LAST_ROUND: &str = "last-round";
 /// An empty file that exists during a comparison. A container's mount removes it too, which voids the comparison.
@@ -19,6 +22,9 @@ const COMPARING: &str = "comparing";
 
 /// An empty file from when a spare copy is retired, which then gets its fingerprint. A container's mount removes it too.
 const SPARE: &str = "spare";
+
+/// How far the two clocks may disagree before the time of day counts as set back. They are read one after the other.
+const CLOCK_TOLERANCE: Duration = Duration::from_millis(10);
 
 /// Removes all proofs. A failure is ignored, because the fingerprint still shows any write.
 pub(super) fn forget(directory: &Path) {
@@ -60,6 +66,55 @@ impl LastRound {
     /// Removes the stored fingerprint, after the round has failed.
     pub(crate) fn withdraw(&self) {
         forget(&self.directory);
+    }
+}
+
+/// The last round of a synchronous copy. It needs no walk of its own, so the fingerprint is taken afterwards, while the service
+/// runs again. That counts only if all change times are from before the round. No error here fails the round.
+pub(crate) struct LastStreamedRound {
+    root: File,
+    /// Its change time is the start of the round. It is never created again, so a mount during the walk voids the proof.
+    proof: File,
+    began: (Instant, SystemTime),
+}
+
+impl LastStreamedRound {
+    /// Call it before the stream is flushed, once the writers have stopped.
+    pub(crate) fn begin(engine: &Engine, name: &str) -> Option<LastStreamedRound> {
+        Self::begin_in(&engine.0.volumes.directory(name).ok()?)
+    }
+
+    fn begin_in(directory: &Path) -> Option<LastStreamedRound> {
+        let (root, path) = (
+            File::open(directory.join("_data")).ok()?,
+            directory.join(LAST_ROUND),
+        );
+        rooted::has_reliable_times(&root).ok().filter(|has| *has)?;
+        let began = (Instant::now(), SystemTime::now());
+        disk::replace(&path, disk::PRIVATE).write(b"").ok()?;
+        let proof = File::options().write(true).open(path).ok()?;
+        Some(LastStreamedRound { root, proof, began })
+    }
+
+    /// Stores the fingerprint in the background. Call it once the standby has committed.
+    pub(crate) fn finish(self) {
+        let warn = |error: io::Error| tracing::warn!(%error, "cannot record a last round, so the volume's old copy will stay");
+        let thread = std::thread::Builder::new().spawn(move || self.record().unwrap_or_else(warn));
+        thread.map_or_else(warn, drop);
+    }
+
+    fn record(mut self) -> io::Result<()> {
+        let start = self.proof.metadata()?;
+        let (fingerprint, last_change) = fingerprint_and_last_change(&self.root)?;
+        let (passed, by_time_of_day) = (self.began.0.elapsed(), self.began.1.elapsed());
+        if !by_time_of_day.is_ok_and(|it| it + CLOCK_TOLERANCE >= passed) {
+            return Err(io::Error::other("the clock was set back"));
+        }
+        if last_change >= (start.ctime(), start.ctime_nsec()) {
+            return Err(io::Error::other("a file has changed since the round began"));
+        }
+        self.proof.write_all(fingerprint.as_ref())?;
+        self.proof.sync_data()
     }
 }
 
@@ -118,7 +173,7 @@ impl Engine {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
             recorded => recorded?,
         };
-        if self.retired_from(name)?.is_none() {
+        if recorded.is_empty() || self.retired_from(name)?.is_none() {
             return Ok(false);
         }
         if recorded != fingerprint(&File::open(directory.join("_data"))?)? {
@@ -185,5 +240,39 @@ impl Engine {
             "removed a retired copy that has no write of its own"
         );
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns what a streamed round has recorded, if `meanwhile` happens before its walk. `None` if the proof is gone.
+    fn recorded(meanwhile: impl FnOnce(&Path, &mut LastStreamedRound)) -> Option<bool> {
+        let directory = tempfile::tempdir_in("/var/tmp").unwrap();
+        let (directory, data) = (directory.path(), directory.path().join("_data"));
+        fs::create_dir(&data).unwrap();
+        fs::write(data.join("file"), "old").unwrap();
+        // The kernel's file times advance in ticks of up to 10 ms.
+        std::thread::sleep(Duration::from_millis(20));
+        let mut round = LastStreamedRound::begin_in(directory).unwrap();
+        meanwhile(directory, &mut round);
+        let is_recorded = round.record().is_ok();
+        let proof = fs::read(directory.join(LAST_ROUND)).ok()?;
+        let whole = fingerprint(&File::open(data).unwrap()).unwrap();
+        assert_eq!(proof, if is_recorded { &whole[..] } else { &[] });
+        Some(is_recorded)
+    }
+
+    #[test]
+    fn a_fingerprint_after_the_round_counts_only_if_nothing_has_happened_since_its_start() {
+        assert_eq!(recorded(|_, _| ()), Some(true));
+        let write =
+            |directory: &Path, _: &mut _| fs::write(directory.join("_data/file"), "new").unwrap();
+        assert_eq!(recorded(write), Some(false));
+        let set_back =
+            |_: &Path, round: &mut LastStreamedRound| round.began.1 += Duration::from_secs(1);
+        assert_eq!(recorded(set_back), Some(false));
+        assert_eq!(recorded(|directory, _| forget(directory)), None);
     }
 }
