@@ -1,7 +1,7 @@
 //! What the default protection costs, beside a plain volume on the same host.
 
 use std::fs;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::sh;
@@ -101,7 +101,7 @@ fn writes_beside_a_plain_volume() -> Result<()> {
             let (protected, own_cpu) = run("protected")?;
             let cpu = own_cpu + cpu_of(&[primary, standby])? - cpu;
             // The daemon asks the server for its counts once a second.
-            std::thread::sleep(std::time::Duration::from_secs(2));
+            std::thread::sleep(Duration::from_secs(2));
             let waits = (waits_on(primary)? - waits) / count as f64;
             ensure!(waits > 0.0, "{work} has not waited for the standby");
             println!(
@@ -167,4 +167,63 @@ fn the_pause_of_a_move_with_few_and_many_files() -> Result<()> {
         );
     }
     db.0.take_down()
+}
+
+#[test]
+#[ignore = "scripts/bench protection"]
+fn the_first_start_of_wordpress() -> Result<()> {
+    let programs =
+        std::env::var("STARLING_APPLICATIONS").context("run scripts/bench protection")?;
+    let files = format!("{REPOSITORY}/cluster-tests/tests/swarm/machines/applications");
+    let swarm = Swarm::without_image(1, 2, 3000)?;
+    for host in swarm.cluster.hosts() {
+        for image in ["wordpress", "mariadb"] {
+            sh(
+                host,
+                &format!(
+                    "tar -c -C {files}/images/{image} . -C {programs} {image}.tar | starling build -q --network none -t local/{image}:1 -"
+                ),
+            )?;
+        }
+    }
+    let m1 = swarm.cluster.host("m1");
+    let deploy = format!(
+        "export REGISTRY=local DB_PASSWORD=secret; starling stack deploy -d --resolve-image never -c {files}/projects/blog.yaml"
+    );
+    let ask = format!(
+        "sleep 0.1; curl -fsS -m 5 http://{}:8080/wp-admin/install.php | grep -q weblog_title",
+        m1.address()
+    );
+    for run in 0..3 {
+        for (name, flag) in [("plain", ""), ("protected", "--protect")] {
+            sh(m1, "sync")?;
+            let began = Instant::now();
+            sh(m1, &format!("{deploy} {flag} {name}{run}"))?;
+            eventually("the installer answers", 4 * DEADLINE, || sh(m1, &ask))?;
+            println!(
+                "{name}: the installer answers after {:.1?}",
+                began.elapsed()
+            );
+            swarm.cli(&format!("stack rm --detach=false {name}{run}"))?;
+        }
+    }
+    swarm.take_down()
+}
+
+/// This takes one of the server's periods of five minutes.
+#[test]
+#[ignore = "scripts/bench protection"]
+fn the_doctor_names_a_volume_whose_writers_mostly_wait() -> Result<()> {
+    let swarm = Swarm::start(1, 2)?;
+    let flags = format!("--mount src=data,dst=/data --label {LABEL} {IMAGE}");
+    swarm.create("db", &flags, "while :; do echo 1 >/data/file; done")?;
+    let finding = eventually("the doctor warns", Duration::from_secs(660), || {
+        sh(
+            swarm.cluster.host("m1"),
+            "sleep 5; starling swarm doctor | grep 'writers of volume data spend most'",
+        )
+    })?;
+    ensure!(finding.contains("sync=commit"), "no cure in: {finding}");
+    println!("{finding}");
+    swarm.take_down()
 }
