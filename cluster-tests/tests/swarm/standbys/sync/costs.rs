@@ -187,8 +187,14 @@ fn the_first_start_of_wordpress() -> Result<()> {
         }
     }
     let m1 = swarm.cluster.host("m1");
+    // Both stacks would otherwise get their first request after the first probe, at 30 s.
+    let probe = "{healthcheck: {interval: 500ms, retries: 1000}}";
+    fs::write(
+        m1.dir().join("probes.yaml"),
+        format!("services: {{wordpress: {probe}, db: {probe}}}"),
+    )?;
     let deploy = format!(
-        "export REGISTRY=local DB_PASSWORD=secret; starling stack deploy -d --resolve-image never -c {files}/projects/blog.yaml"
+        "export REGISTRY=local DB_PASSWORD=secret; starling stack deploy -d --resolve-image never -c {files}/projects/blog.yaml -c probes.yaml"
     );
     let ask = format!(
         "sleep 0.1; curl -fsS -m 5 http://{}:8080/wp-admin/install.php | grep -q weblog_title",
