@@ -1,4 +1,4 @@
-//! The stacks of `docs/guides/traefik.md`, with real Traefik, and Pebble as the ACME server. Needs root.
+//! The stacks of `docs/reference/traefik.md`, with real Traefik, and Pebble as the ACME server. Needs root.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use test_support::not_checked;
 
 use crate::pebble::Pebble;
 
-const PAGE: &str = include_str!("../../../docs/guides/traefik.md");
+const PAGE: &str = include_str!("../../../docs/reference/traefik.md");
 const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients");
 const WWW: &str = "www.example.com";
 const API: &str = "api.example.com";

@@ -19,7 +19,7 @@ use test_support::DEADLINE;
 
 #[test]
 fn a_standby_in_step_has_each_commit() -> Result<()> {
-    cluster_tests::hosts::manual::run_page("docs/guides/sync-standby.md")
+    cluster_tests::hosts::manual::run_page("docs/guides/standbys.md")
 }
 
 /// A reader whose updates watch their new tasks only briefly.

@@ -71,7 +71,7 @@ fn a_dropped_table_and_a_lost_host_come_back() -> Result<()> {
     let (m1, m2) = (cluster.host("m1"), cluster.host("m2"));
     let (mut reader, page) = (
         Reader::new(&cluster)?,
-        Page::read("docs/guides/any-minute.md")?,
+        Page::read("docs/guides/go-back.md")?,
     );
     reader.stand_in("/mnt/backups", cluster.dir().join("backups").display());
     reader.stand_in("192.0.2.2", m2.address());

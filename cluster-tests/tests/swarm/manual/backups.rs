@@ -60,7 +60,7 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
         &[token.trim(), &m1.address().to_string()],
     )?;
     let backup = Page::read("docs/guides/backup.md")?;
-    let volumes = Page::read("docs/guides/volume-backups.md")?;
+    let volumes = Page::read("docs/guides/backup.md")?;
     let restore = Page::read("docs/guides/restore.md")?;
 
     story.step("one command, and a deploy is saved unasked", || {

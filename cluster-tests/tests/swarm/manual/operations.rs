@@ -93,7 +93,7 @@ fn the_guides_on_nodes_show_what_their_commands_print() -> Result<()> {
 }
 
 fn firewall(reader: &Reader<'_>, manager: &Host, blocked: &Host) -> Result<()> {
-    let page = Page::read("docs/guides/firewall.md")?;
+    let page = Page::read("docs/guides/network-security.md")?;
     reader.sh("starling service create -d --name web --init -p 8080:80 busybox httpd -f")?;
     settled(&manager.api(), "web", 1, DEADLINE)?;
     on(
@@ -122,7 +122,7 @@ fn troubleshooting(reader: &mut Reader<'_>) -> Result<()> {
 }
 
 fn change_address(reader: &Reader<'_>, host: &Host) -> Result<()> {
-    let page = Page::read("docs/guides/change-address.md")?;
+    let page = Page::read("docs/guides/nodes.md")?;
     let [a, b, c, _] = host.address().octets();
     on(host, &format!("ip address add {a}.{b}.{c}.201/24 dev eth0"))?;
     let has_changed = format!("starling -H {} info | grep 10.0.0.201", host.docker_host());
@@ -132,7 +132,7 @@ fn change_address(reader: &Reader<'_>, host: &Host) -> Result<()> {
 }
 
 fn certificates(reader: &Reader<'_>) -> Result<()> {
-    let page = Page::read("docs/guides/certificates.md")?;
+    let page = Page::read("docs/reference/keys.md")?;
     let before = reader.sh("starling swarm ca")?;
     reader.follows(&page, "Rotate")?;
     ensure!(reader.sh("starling swarm ca")? != before, "the same root");
@@ -140,7 +140,7 @@ fn certificates(reader: &Reader<'_>) -> Result<()> {
 }
 
 fn repair_manager(reader: &mut Reader<'_>, damaged: &Host) -> Result<()> {
-    let page = Page::read("docs/guides/repair-manager.md")?;
+    let page = Page::read("docs/guides/recover-managers.md")?;
     let data_root = damaged.dir().join("data");
     reader.stand_in("/var/lib/starling", data_root.display());
     damaged.kill_daemon()?;
@@ -155,7 +155,7 @@ fn repair_manager(reader: &mut Reader<'_>, damaged: &Host) -> Result<()> {
 }
 
 fn autolock(reader: &Reader<'_>, cluster: &Cluster) -> Result<()> {
-    let page = Page::read("docs/guides/autolock.md")?;
+    let page = Page::read("docs/reference/keys.md")?;
     reader.follows(&page, "Turn it on")?;
     reader.sh("starling swarm unlock-key -q >unlock.key")?;
     let fingerprint = "starling node inspect m2 | grep UnlockKeyFingerprint";

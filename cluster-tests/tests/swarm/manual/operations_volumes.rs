@@ -56,7 +56,7 @@ fn remove_retired(reader: &Reader<'_>, host: &str) -> Result<()> {
 }
 
 fn moving_volumes(reader: &mut Reader<'_>) -> Result<()> {
-    let page = Page::read("docs/guides/moving-volumes.md")?;
+    let page = Page::read("docs/guides/maintenance.md")?;
     reader.follows(&page, "Move it")?;
     reader.stand_in("data.retired-irwci97o", retired(reader, "w1")?);
     reader.follows(&page, "Remove the old copy")?;
@@ -123,7 +123,7 @@ fn standbys(reader: &Reader<'_>, w1: &Host, w2: &Host) -> Result<()> {
 }
 
 fn choosing_a_copy(reader: &mut Reader<'_>) -> Result<()> {
-    let page = Page::read("docs/guides/choosing-a-copy.md")?;
+    let page = Page::read("docs/guides/go-back.md")?;
     let destination = reader.dir().join("backups");
     fs::create_dir(&destination)?;
     reader.sh(&format!(

@@ -19,7 +19,7 @@ fn the_guide_on_reboots_shows_what_its_commands_print() -> Result<()> {
     let cluster = hosts
         .host_args("w2", &["--reboot-command", "exit 3"])
         .start()?;
-    let (page, reader) = (Page::read("docs/guides/reboot.md")?, reader(&cluster)?);
+    let (page, reader) = (Page::read("docs/guides/maintenance.md")?, reader(&cluster)?);
     reader.sh("starling swarm update --dispatcher-heartbeat 10s
         starling node drain m1 w2
         starling service create -d --name web --init busybox sleep 100000

@@ -122,7 +122,7 @@ fn a_migration_a_console_and_a_local_client_reach_the_database() -> Result<()> {
     }
     let cluster = Cluster::builder().start()?;
     let (page, reader) = (
-        Page::read("docs/guides/one-off-commands.md")?,
+        Page::read("docs/guides/commands-and-jobs.md")?,
         Reader::without_image(&cluster)?,
     );
     reader.sh(&format!(

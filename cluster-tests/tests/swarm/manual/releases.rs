@@ -16,7 +16,7 @@ fn stacks_and_bad_releases() -> Result<()> {
     let cluster = Cluster::builder().start()?;
     let reader = quick_reader(&cluster)?;
     reader.completes(Page::read("docs/guides/stacks.md")?)?;
-    reader.completes(Page::read("docs/guides/bad-releases.md")?)?;
+    reader.completes(Page::read("docs/guides/stacks.md")?)?;
     cluster.take_down()
 }
 
@@ -28,7 +28,7 @@ fn staging() -> Result<()> {
     let dockerfile = stacks.file("Describe the application", "dockerfile")?;
     fs::write(reader.dir().join("Dockerfile"), dockerfile)?;
     reader.sh("echo Welcome >index.html")?;
-    reader.completes(Page::read("docs/guides/staging.md")?)?;
+    reader.completes(Page::read("docs/guides/pipeline.md")?)?;
     cluster.take_down()
 }
 
@@ -169,9 +169,9 @@ fn updates_canaries_and_schedules() -> Result<()> {
         build_shop(&reader, &format!("shop:{version}"), "Welcome")?;
     }
     reader.completes(Page::read("docs/guides/updates.md")?)?;
-    reader.completes(Page::read("docs/guides/canary.md")?)?;
+    reader.completes(Page::read("docs/guides/updates.md")?)?;
     reader.sh("starling service rm web")?;
-    reader.completes(Page::read("docs/guides/schedules.md")?)?;
+    reader.completes(Page::read("docs/guides/commands-and-jobs.md")?)?;
     cluster.take_down()
 }
 
@@ -188,6 +188,6 @@ fn devices() -> Result<()> {
     fs::write(specs.path().join("nvidia.json"), file.to_string())?;
     let flag = format!("--cdi-spec-dir={}", specs.path().display());
     let cluster = Cluster::builder().daemon_args(&[&flag]).start()?;
-    quick_reader(&cluster)?.completes(Page::read("docs/guides/devices.md")?)?;
+    quick_reader(&cluster)?.completes(Page::read("docs/reference/devices.md")?)?;
     cluster.take_down()
 }

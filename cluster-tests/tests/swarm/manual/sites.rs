@@ -58,7 +58,7 @@ fn other_certificates() -> Result<()> {
     fs::write(reader.dir().join("key.pem"), key)?;
     let names = ["shop.internal", "eu.example.com"];
     configure_curl(&reader, &names, "cacert = chain.pem")?;
-    reader.completes(Page::read("docs/guides/route-certificates.md")?)?;
+    reader.completes(Page::read("docs/guides/https.md")?)?;
     cluster.take_down()
 }
 
@@ -68,7 +68,7 @@ fn traefik_s_stacks() -> Result<()> {
     let cluster = Cluster::builder().start()?;
     let reader = Reader::new(&cluster)?;
     reader.sh("starling tag busybox traefik:3.7; starling tag busybox nginx:1-alpine")?;
-    reader.completes(Page::read("docs/guides/traefik.md")?)?;
+    reader.completes(Page::read("docs/reference/traefik.md")?)?;
     cluster.take_down()
 }
 

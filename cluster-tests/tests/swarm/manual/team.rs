@@ -35,10 +35,10 @@ fn notifications_metrics_and_the_dashboard() -> Result<()> {
     reader.stand_in("https://ntfy.sh/YOUR-TOPIC", ntfy);
     reader.stand_in("https://hc-ping.com/YOUR-CHECK", monitor.url());
 
-    let page = Page::read("docs/guides/notifications.md")?;
+    let page = Page::read("docs/guides/watching.md")?;
     let shown = page.file("Read a message", "text")?;
     reader.completes(page)?;
-    reader.completes(Page::read("docs/guides/monitoring.md")?)?;
+    reader.completes(Page::read("docs/reference/monitoring.md")?)?;
     open_the_dashboard(&cluster)?;
 
     let message = Example {
@@ -54,7 +54,7 @@ fn notifications_metrics_and_the_dashboard() -> Result<()> {
 
 /// The command runs until it is interrupted.
 fn open_the_dashboard(cluster: &Cluster) -> Result<()> {
-    let (page, manager) = (Page::read("docs/guides/dashboard.md")?, cluster.host("m1"));
+    let (page, manager) = (Page::read("docs/guides/watching.md")?, cluster.host("m1"));
     let binary = manager.binary()?.display().to_string();
     for example in page.examples("Sign in")? {
         ensure!(example.command == "starling ui", "{example:?}");

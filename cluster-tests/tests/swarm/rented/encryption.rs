@@ -126,7 +126,7 @@ fn encryption_begins_under_traffic_and_brings_a_worker_behind_nat_in() -> Result
 
     let (reader, page) = (
         Reader::new(&cluster)?,
-        Page::read("docs/guides/encryption.md")?,
+        Page::read("docs/guides/network-security.md")?,
     );
     sh(worker, BLOCK)?;
     reader.follows(&page, "What can go wrong")?;

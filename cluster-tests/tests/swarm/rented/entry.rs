@@ -135,7 +135,7 @@ fn a_provider_moves_an_address_and_a_name_and_certifies_a_wildcard() -> Result<(
     }
     let (mut reader, page) = (
         Reader::new(&cluster)?,
-        Page::read("docs/guides/providers.md")?,
+        Page::read("docs/guides/floating-address.md")?,
     );
     reader.host = "m2".into();
     build_shop(&reader, "shop", "Welcome")?;
@@ -243,7 +243,7 @@ fn behind_haproxy_tasks_see_their_clients_and_a_shutdown_fails_no_request() -> R
     join(&cluster, "w1", "worker")?;
     let (mut reader, page) = (
         Reader::new(&cluster)?,
-        Page::read("docs/guides/load-balancer.md")?,
+        Page::read("docs/guides/floating-address.md")?,
     );
     for (shown, host) in [
         ("192.0.2.100", front),

@@ -1,4 +1,4 @@
-//! The stack and the commands of `docs/guides/postgres-replication.md` lose no acknowledged row.
+//! The stack and the commands of `docs/reference/postgres-replication.md` lose no acknowledged row.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -33,7 +33,7 @@ fn synchronous_replication_loses_no_acknowledged_row() -> Result<()> {
     let [m1, w1, w2, w3] = ["m1", "w1", "w2", "w3"].map(|it| swarm.cluster.host(it));
     swarm.load_postgres("complete")?;
     fs::copy(
-        format!("{REPOSITORY}/docs/guides/{STACK}"),
+        format!("{REPOSITORY}/docs/reference/{STACK}"),
         m1.dir().join(STACK),
     )?;
     fs::write(m1.dir().join("password.txt"), "correct horse\n")?;

@@ -81,7 +81,6 @@ fn every_command_that_a_message_or_a_page_on_failures_quotes_is_known() {
     for name in [
         "guides/troubleshooting.md",
         "guides/recover-managers.md",
-        "guides/repair-manager.md",
         "concepts/failures.md",
     ] {
         let file = root.join("docs").join(name);

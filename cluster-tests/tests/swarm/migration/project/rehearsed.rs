@@ -313,7 +313,7 @@ impl Move<'_> {
             "debian:13",
             format!("--network none {mounts}{REGISTRY}/db:1"),
         );
-        let page = Page::read("docs/guides/return-to-docker.md")?;
+        let page = Page::read("docs/guides/migrating.md")?;
         self.reader.follows(&page, "A Compose project")?;
         page.finish()?;
         let read = self.docker(
