@@ -13,6 +13,8 @@ mod starts;
 mod volumes;
 mod ways_in;
 
+pub use starts::SpecDoubt;
+
 use crate::Limits;
 use crate::plan::{SequentialIds, Simulation};
 use crate::requests::{self, Rejected, RequestContext};
@@ -22,7 +24,7 @@ use model::control::{ControlError, Write};
 use model::volume::backup::VolumeBackupChange;
 use model::volume::standby::{Report, STANDBY_LABEL};
 use model::what_if::{Effect, EffectKind, HostLoss, WhatIf};
-use model::{Change, Node, NodeId, NodeState, Service, Timestamp};
+use model::{Change, Node, NodeId, NodeState, Service, ServiceId, Timestamp};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -72,14 +74,7 @@ pub fn answer(view: &Store, facts: &Facts, only: Option<&NodeId>) -> Result<What
     if crate::recovery::wait_until(view).is_some() {
         return refuse("the restored swarm still waits for its nodes: try again afterwards");
     }
-    let swarm = Swarm {
-        view,
-        facts,
-        ids: SequentialIds::default(),
-        is_ideal: false,
-        visits: Cell::new(0),
-        mounted: mounted(view),
-    };
+    let swarm = Swarm::real(view, facts);
     let mut nodes = swarm.nodes();
     nodes.retain(|node| only.is_none_or(|id| node.id == *id));
     if only.is_some() && nodes.is_empty() {
@@ -88,6 +83,19 @@ pub fn answer(view: &Store, facts: &Facts, only: Option<&NodeId>) -> Result<What
     let mut answer = swarm.examine(&nodes);
     answer.notes = effects::notes(view, &swarm.mounted);
     Ok(limited(answer))
+}
+
+/// The services that would get a new task after the loss of `node`, on whose spec the [`answer`] does not count.
+pub fn doubted_specs(view: &Store, facts: &Facts, node: &Node) -> BTreeMap<ServiceId, SpecDoubt> {
+    let swarm = Swarm::real(view, facts);
+    let Some(loss) = loss::simulate(&swarm, node) else {
+        return BTreeMap::new();
+    };
+    BTreeMap::from_iter(view.services().filter_map(|service| {
+        let mut tasks = effects::serving(&loss.after, service);
+        let doubt = tasks.find_map(|task| loss.doubt_about_spec(service, task))?;
+        Some((service.id.clone(), doubt))
+    }))
 }
 
 /// The effects that `write` would add or worsen, once the swarm is at rest again. For an object that it creates, only those
@@ -272,7 +280,18 @@ fn limited(mut answer: WhatIf) -> WhatIf {
     answer
 }
 
-impl Swarm<'_> {
+impl<'a> Swarm<'a> {
+    fn real(view: &'a Store, facts: &'a Facts) -> Swarm<'a> {
+        Swarm {
+            view,
+            facts,
+            ids: SequentialIds::default(),
+            is_ideal: false,
+            visits: Cell::new(0),
+            mounted: mounted(view),
+        }
+    }
+
     /// The nodes that can be lost. Those with volumes come first, and then managers.
     fn nodes(&self) -> Vec<&Node> {
         let with_volumes = BTreeSet::from_iter(self.view.claims().map(|claim| &claim.node));

@@ -11,6 +11,17 @@ use std::time::Duration;
 /// The allowance for starting a container whose image is on its host, and for its first early probe.
 pub(super) const START: Duration = Duration::from_secs(5);
 
+/// Why an answer does not count on a new task's spec, with which the task may well run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SpecDoubt {
+    /// The update to it has failed.
+    Failed,
+    /// The update to it is under way, and no task has run with it.
+    Untried,
+    /// The loss would fail an update, which returns to it. No host was asked about that version.
+    Fallback,
+}
+
 impl Loss<'_> {
     /// The time until a new task serves. That is the longest start that the service's tasks have shown with data that was
     /// not new. Without one, the health check is taken to pass after its start period.
@@ -36,37 +47,50 @@ impl Loss<'_> {
         START + waits.sum()
     }
 
-    /// Why a task that serves after the simulated loss cannot be counted on, and the remedy.
-    pub(super) fn doubt_about(&self, service: &Service, task: &Task) -> Option<(String, String)> {
-        let (view, name) = (self.before.view, &service.spec.name);
-        let was_there = view
-            .task(&task.id)
-            .is_some_and(|it| it.running_at.is_some());
-        if was_there || self.before.is_ideal {
+    fn may_be_doubted(&self, task: &Task) -> bool {
+        let before = self.before.view.task(&task.id);
+        !self.before.is_ideal && before.is_none_or(|it| it.running_at.is_none())
+    }
+
+    pub(super) fn doubt_about_spec(&self, service: &Service, task: &Task) -> Option<SpecDoubt> {
+        if !self.may_be_doubted(task) {
             return None;
         }
-        let update = service.update_status.as_ref().map(|it| it.state);
-        let is_of_update = task.spec_version == service.spec_version;
-        if is_of_update
-            && matches!(
-                update,
-                Some(UpdateState::Paused | UpdateState::RollbackPaused)
-            )
-        {
-            let remedy = format!("run 'starling service rollback {name}', or correct its spec");
-            return Some((
-                "its next task has the spec of an update that has failed".into(),
-                remedy,
-            ));
+        let has_run = || {
+            let mut tasks = self.before.view.tasks_of_service(&service.id);
+            tasks.any(|other| other.running_at.is_some() && other.spec == task.spec)
+        };
+        match service.update_status.as_ref()?.state {
+            UpdateState::Paused | UpdateState::RollbackPaused => {
+                (task.spec_version == service.spec_version).then_some(SpecDoubt::Failed)
+            }
+            _ if task.spec_version > service.spec_version => Some(SpecDoubt::Fallback),
+            state => (state.is_under_way() && !has_run()).then_some(SpecDoubt::Untried),
         }
-        let has_run = |other: &Task| other.running_at.is_some() && other.spec == task.spec;
-        if update.is_some_and(UpdateState::is_under_way)
-            && !view.tasks_of_service(&service.id).any(|it| has_run(it))
-        {
-            return Some((
-                "its next task has a spec that has not run yet".into(),
-                "ask again after the update".into(),
-            ));
+    }
+
+    /// Why a task that serves after the simulated loss cannot be counted on, and the remedy.
+    pub(super) fn doubt_about(&self, service: &Service, task: &Task) -> Option<(String, String)> {
+        if !self.may_be_doubted(task) {
+            return None;
+        }
+        let name = &service.spec.name;
+        if let Some(doubt) = self.doubt_about_spec(service, task) {
+            let (reason, remedy) = match doubt {
+                SpecDoubt::Failed => (
+                    "its next task has the spec of an update that has failed",
+                    format!("run 'starling service rollback {name}', or correct its spec"),
+                ),
+                SpecDoubt::Untried => (
+                    "its next task has a spec that has not run yet",
+                    "ask again after the update".into(),
+                ),
+                SpecDoubt::Fallback => (
+                    "its update would be rolled back, and no host was asked about the earlier spec",
+                    "ask again after the update".into(),
+                ),
+            };
+            return Some((reason.into(), remedy));
         }
         let node = self.after.node(task.placed_on()?)?;
         let host = node.hostname();
