@@ -351,9 +351,13 @@ impl World {
         if self.hosts[host].boot != boot || !same || (self.calm && !works) {
             return;
         }
-        let code = if self.calm { 0 } else { code };
-        self.trace(|| format!("host {host}: the process of {task} exits with {code}"));
+        self.exit_with(host, task, if self.calm { 0 } else { code });
+    }
+
+    /// Ends the task's process, if it runs on this host.
+    pub(super) fn exit_with(&mut self, host: Id, task: TaskId, code: i64) {
         if let Some(exit) = self.end_process(host, &task, code) {
+            self.trace(|| format!("host {host}: the process of {task} exits with {code}"));
             self.step_worker(host, Input::Did(task, Outcome::Exited(exit)));
         }
     }

@@ -4,34 +4,111 @@
 use super::events::Event;
 use super::world::World;
 use super::{HOSTS, MANAGERS};
-use leader::what_if::{Facts, answer};
+use leader::what_if::{Facts, SpecDoubt, answer, doubted_specs};
 use model::routing::RoutingKey;
 use model::service::UpdateState;
-use model::what_if::{Effect, EffectKind};
-use model::{NodeId, Timestamp};
+use model::what_if::{Effect, EffectKind, HostLoss};
+use model::{NodeId, Service, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use store::Store;
 
 const PERIOD: Duration = Duration::from_millis(500);
 /// How long the swarm is watched. It exceeds the workload's waits for hosts.
-const WATCHED: Duration = Duration::from_secs(60);
+pub(crate) const WATCHED: Duration = Duration::from_secs(60);
+
+/// An effect's kind and name.
+type Key = (EffectKind, String);
+/// Until when each was seen to be stopped.
+pub(crate) type Outages = BTreeMap<Key, Duration>;
 
 #[derive(Debug)]
 pub(super) struct Rehearsal {
     host: usize,
     began: Timestamp,
     had_router: bool,
-    effects: Vec<Effect>,
+    prediction: Prediction,
     /// The containers of each service before the loss.
     before: BTreeMap<String, usize>,
-    /// The services whose update was under way or not promoted before the loss.
-    updating: BTreeSet<String>,
-    /// Until when each was seen to be stopped.
-    outages: BTreeMap<(EffectKind, String), Duration>,
+    outages: Outages,
+}
+
+#[derive(Debug)]
+pub(crate) struct Prediction {
+    /// Those that must come true.
+    pub(crate) effects: Vec<Effect>,
+    /// What may or may not stop. What-if does not count on the specs of an unfinished update, and here every spec runs.
+    doubted: BTreeSet<Key>,
+}
+
+fn key(effect: &Effect) -> Key {
+    (effect.kind, effect.name.clone())
+}
+
+impl Prediction {
+    pub(crate) fn new(view: &Store, facts: &Facts, loss: HostLoss) -> Prediction {
+        let (mut effects, mut doubted) = (loss.effects, BTreeSet::new());
+        // The simulation of volumes checks the lost writes.
+        effects.retain(|effect| effect.kind != EffectKind::Volume);
+        let node = view.node(&loss.node).expect("a node");
+        for (id, doubt) in doubted_specs(view, facts, node) {
+            let service = view.service(&id).expect("a service");
+            let is_founded = service
+                .update_status
+                .as_ref()
+                .is_some_and(|it| match doubt {
+                    SpecDoubt::Failed => {
+                        matches!(it.state, UpdateState::Paused | UpdateState::RollbackPaused)
+                    }
+                    SpecDoubt::Untried => it.state.is_under_way(),
+                    SpecDoubt::Fallback => it.state.is_under_way() || service.canary.is_some(),
+                });
+            if !is_founded {
+                continue;
+            }
+            let needs_person =
+                |of: &Key| effects.iter().any(|it| it.needs_person && key(it) == *of);
+            let [stop, fewer] = [EffectKind::Service, EffectKind::Replicas]
+                .map(|kind| (kind, service.spec.name.clone()));
+            if needs_person(&stop) {
+                let routes = service.routes_in_force();
+                let routes = routes.iter().map(|it| (EffectKind::Route, it.key()));
+                doubted.extend(routes.filter(needs_person));
+                // A service that runs against the prediction may do so with fewer tasks.
+                doubted.extend([stop, fewer]);
+            } else if needs_person(&fewer) {
+                doubted.insert(fewer);
+            }
+        }
+        effects.retain(|it| !doubted.contains(&key(it)));
+        Prediction { effects, doubted }
+    }
+
+    /// Compares it with what was seen in the time that has `passed`.
+    pub(crate) fn check(&self, outages: &Outages, passed: Duration) -> Result<(), String> {
+        let effects = &self.effects;
+        let predicted = BTreeSet::from_iter(effects.iter().map(key));
+        let seen = outages.keys().filter(|it| !self.doubted.contains(it));
+        let is_true = |effect: &Effect| match effect.bound {
+            Some(bound) => outages[&key(effect)] < bound,
+            None => outages[&key(effect)] == passed,
+        };
+        if predicted.iter().eq(seen) && effects.iter().all(is_true) {
+            return Ok(());
+        }
+        Err(format!(
+            "what-if has predicted {effects:?}, but there were {outages:?}"
+        ))
+    }
+}
+
+/// Whether a service that had `before` containers is left with too few. A paused start-first update has more than its replicas.
+pub(crate) fn lacks_replicas(service: &Service, before: usize, now: usize) -> bool {
+    !service.spec.mode.is_global() && now < before && (now as u64) < service.spec.replicas()
 }
 
 /// A copy of the state in which each host has said that it can start each task, as simulated hosts can.
-pub(crate) fn answered(view: &store::Store) -> store::Store {
+pub(crate) fn answered(view: &Store) -> Store {
     let mut copy = view.clone();
     let changes = view.nodes().filter_map(|node| {
         let mut description = Box::new(node.description.clone()?);
@@ -88,9 +165,8 @@ impl World {
             voters,
             standbys: Default::default(),
         };
-        let mut losses = answer(&answered(&self.checker.reference), &facts, None)
-            .unwrap_or_default()
-            .hosts;
+        let view = answered(&self.checker.reference);
+        let mut losses = answer(&view, &facts, None).unwrap_or_default().hosts;
         if losses.len() != HOSTS {
             return self.fail(|| format!("what-if has no answer for some hosts: {losses:?}"));
         }
@@ -104,17 +180,12 @@ impl World {
             .position(|host| host.node == loss.node)
             .expect("a host");
         self.trace(|| format!("predicted: {loss:?}"));
-        let updating = self.checker.reference.services().filter(|service| {
-            let update = service.update_status.as_ref();
-            service.canary.is_some() || update.is_some_and(|it| it.state.is_under_way())
-        });
         let rehearsal = Rehearsal {
             host,
             began: self.now,
             had_router: !self.routers().is_empty(),
-            effects: loss.effects,
+            prediction: Prediction::new(&view, &facts, loss),
             before: self.containers_of_services(),
-            updating: updating.map(|it| it.spec.name.clone()).collect(),
             outages: BTreeMap::new(),
         };
         self.lose_power(host);
@@ -131,9 +202,8 @@ impl World {
             host,
             had_router,
             before,
-            updating,
             outages,
-            effects,
+            prediction,
             ..
         } = &mut *rehearsal;
         outages.extend(
@@ -173,58 +243,16 @@ impl World {
             self.after(PERIOD, Event::Observe(rehearsal));
             return false;
         }
-        // A paused start-first update leaves more tasks than replicas.
-        let lacks_replicas = |name: &str, count: usize| {
-            view.service_by_name(name)
-                .is_some_and(|it| !it.spec.mode.is_global() && it.spec.replicas() > count as u64)
-        };
         let fewer = now.iter().filter(|(name, count)| {
-            before.get(*name) > Some(count) && lacks_replicas(name, **count)
+            let service = view.service_by_name(name).zip(before.get(*name));
+            service.is_some_and(|(service, before)| lacks_replicas(service, *before, **count))
         });
         outages.extend(fewer.map(|(name, _)| ((EffectKind::Replicas, name.clone()), passed)));
-        // The simulation of volumes checks the lost writes.
-        effects.retain(|effect| effect.kind != EffectKind::Volume);
-        let key = |effect: &Effect| (effect.kind, effect.name.clone());
-        // What-if does not count on the spec of a paused update, which may run all the same.
-        let is_paused = |effect: &Effect| {
-            let service = view.service_by_name(&effect.name);
-            let update = service.and_then(|it| it.update_status.as_ref());
-            effect.needs_person
-                && update.is_some_and(|it| {
-                    matches!(it.state, UpdateState::Paused | UpdateState::RollbackPaused)
-                })
-        };
-        // Nor does it count on a spec that no task has run with, or on the one that a failed update would return to.
-        let is_untried = |effect: &Effect| effect.needs_person && updating.contains(&effect.name);
-        let doubts_spec = |effect: &Effect| is_paused(effect) || is_untried(effect);
-        let doubts_routes = effects
-            .iter()
-            .any(|it| it.kind == EffectKind::Service && doubts_spec(it));
-        let is_doubt = |it: &mut Effect| {
-            doubts_spec(it) || (doubts_routes && it.kind == EffectKind::Route && it.needs_person)
-        };
-        for doubt in effects.extract_if(.., is_doubt) {
-            outages.remove(&key(&doubt));
-            // A service that runs against the prediction may do so with fewer tasks.
-            if doubt.kind == EffectKind::Service {
-                outages.remove(&(EffectKind::Replicas, doubt.name));
-            }
+        if let Err(what) = prediction.check(outages, passed) {
+            self.fail(|| what);
         }
-        let is_true = |effect: &Effect| {
-            effect
-                .bound
-                .map_or(outages[&key(effect)] == passed, |bound| {
-                    outages[&key(effect)] < bound
-                })
-        };
-        if !BTreeSet::from_iter(effects.iter().map(key))
-            .iter()
-            .eq(outages.keys())
-            || !effects.iter().all(is_true)
-        {
-            self.fail(|| format!("what-if has predicted {effects:?}, but there were {outages:?}"));
-        }
-        for effect in effects
+        for effect in prediction
+            .effects
             .iter()
             .filter(|effect| effect.kind == EffectKind::Service)
         {

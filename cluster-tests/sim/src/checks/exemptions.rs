@@ -1,12 +1,18 @@
 //! Each rule that was widened for a seed has a history just inside its exemption, and one just outside.
 
+use super::failures::Failures;
 use super::updates::Updates;
 use super::{CheckResult, Step, VIEW_AGE, at_rest, canaries, slots};
 use crate::volumes::database::cluster;
 use crate::volumes::workload::add_volumes;
+use crate::what_if::{Outages, Prediction, WATCHED, answered, lacks_replicas};
+use leader::what_if::{Facts, answer};
 use model::node::{DrainConfig, NodeStatus};
-use model::service::{RevisionCause, Service, UpdateConfig, UpdateOrder};
-use model::task::{RestartCondition, RestartPolicy};
+use model::service::{
+    RevisionCause, Service, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
+};
+use model::task::{Placement, RestartCondition, RestartPolicy};
+use model::what_if::EffectKind;
 use model::{
     Availability, Change, Claim, ClaimState, DesiredState, Meta, Mode, NewTask, Node, NodeState,
     Proposal, Role, ServiceSpec, TaskState, TaskStatus, Timestamp,
@@ -17,10 +23,11 @@ use store::Store;
 const NOW: Timestamp = Timestamp(0);
 const SERVICE: &str = "service";
 
-/// A log with the nodes `a` and `b` and one service, under the rules of slots and updates.
+/// A log with the nodes `a` and `b` and one service, under the rules of slots, updates and their failures.
 struct History {
     store: Store,
     updates: Updates,
+    failures: Failures,
 }
 
 fn spec(name: &str, replicas: u64, order: UpdateOrder) -> ServiceSpec {
@@ -68,36 +75,64 @@ fn assert_verdict(result: CheckResult, is_accepted: bool, why: &str) {
     }
 }
 
+/// A swarm with these nodes, which are ready.
+pub(crate) fn swarm_of(nodes: &[&str]) -> Store {
+    let format = model::feature::Release::CURRENT.format();
+    let mut changes = vec![
+        Change::CreateCluster(Box::new(cluster())),
+        Change::RaiseFormat { format },
+    ];
+    changes.extend(nodes.iter().map(|id| {
+        Change::CreateNode(Box::new(Node {
+            id: (*id).into(),
+            meta: Meta::default(),
+            spec: Default::default(),
+            role: Role::Worker,
+            description: Some(model::NodeDescription {
+                hostname: (*id).into(),
+                features: model::feature::Release::CURRENT.features(),
+                ..Default::default()
+            }),
+            status: node_status(NodeState::Ready),
+            certificate: None,
+            manager: None,
+            copies: Default::default(),
+        }))
+    }));
+    let proposal = Proposal {
+        request: None,
+        at: NOW,
+        changes,
+    };
+    let mut store = Store::new();
+    assert_eq!(store.apply(1, &[proposal]).outcomes, [Ok(())]);
+    store
+}
+
+fn constrain(spec: &mut ServiceSpec, constraint: &str) {
+    Arc::make_mut(&mut spec.task).placement = Some(Placement {
+        constraints: vec![constraint.into()],
+        ..Placement::default()
+    });
+}
+
 impl History {
     /// The task `first` has been running in slot 1 on `a` for a while.
     fn new(spec: ServiceSpec) -> History {
-        let mut history = History {
-            store: Store::new(),
-            updates: Updates::default(),
-        };
-        let format = model::feature::Release::CURRENT.format();
-        let mut changes = vec![
-            Change::CreateCluster(Box::new(cluster())),
-            Change::RaiseFormat { format },
-        ];
-        changes.extend(["a", "b"].map(|id| {
-            Change::CreateNode(Box::new(Node {
-                id: id.into(),
-                meta: Meta::default(),
-                spec: Default::default(),
-                role: Role::Worker,
-                description: Some(Default::default()),
-                status: node_status(NodeState::Ready),
-                certificate: None,
-                manager: None,
-                copies: Default::default(),
-            }))
-        }));
-        let (id, spec) = (SERVICE.into(), spec.into());
-        changes.push(Change::CreateService { id, spec });
-        history.commit(changes).unwrap();
+        let mut history = History::without_tasks(spec);
         history.place("first", 1, DesiredState::Running, TaskState::Running);
         history.idle(VIEW_AGE + 1);
+        history
+    }
+
+    fn without_tasks(spec: ServiceSpec) -> History {
+        let mut history = History {
+            store: swarm_of(&["a", "b"]),
+            updates: Updates::default(),
+            failures: Failures::default(),
+        };
+        let (id, spec) = (SERVICE.into(), spec.into());
+        (history.commit(vec![Change::CreateService { id, spec }])).unwrap();
         history
     }
 
@@ -124,7 +159,8 @@ impl History {
         };
         self.updates.note(&step);
         slots::check(&step, &self.updates)?;
-        self.updates.check(&step)
+        self.updates.check(&step)?;
+        self.failures.check(&step)
     }
 
     fn idle(&mut self, entries: u64) {
@@ -137,7 +173,7 @@ impl History {
             service: SERVICE.into(),
             spec_version: self.service().spec_version,
             slot,
-            node: None,
+            node: self.service().spec.mode.is_global().then(|| "a".into()),
             desired,
             start_after: None,
             restarts: Vec::new(),
@@ -183,6 +219,47 @@ impl History {
         let mut spec = ServiceSpec::clone(&self.service().spec);
         Arc::make_mut(&mut spec.task).container.image = "next".into();
         self.update(spec);
+    }
+
+    fn set_update_state(&mut self, state: UpdateState) -> CheckResult {
+        let status = UpdateStatus {
+            state,
+            started_at: Some(NOW),
+            completed_at: None,
+            message: String::new(),
+            reason: None,
+            total_slots: 1,
+            failures: 0,
+            replaced_at: None,
+            progressed_at: Some(NOW),
+        };
+        self.commit(vec![Change::SetUpdateStatus {
+            id: SERVICE.into(),
+            if_spec_version: self.service().spec_version,
+            status: Some(status),
+        }])
+    }
+
+    /// What must follow from the loss of `a`. What-if has said that the service needs a person.
+    #[track_caller]
+    fn predict_stop(&self) -> Prediction {
+        let facts = Facts {
+            now: NOW,
+            limits: Default::default(),
+            voters: Vec::new(),
+            standbys: Default::default(),
+        };
+        let view = answered(&self.store);
+        let loss = answer(&view, &facts, Some(&"a".into()))
+            .unwrap()
+            .hosts
+            .remove(0);
+        let mut effects = loss.effects.iter();
+        assert!(
+            effects.any(|it| it.kind == EffectKind::Service && it.needs_person),
+            "{loss:?}"
+        );
+        Prediction::new(&view, &facts, loss)
     }
 
     fn drain_start_first(&mut self) {
@@ -341,4 +418,90 @@ fn a_failed_update_keeps_an_unpromoted_spec_but_never_returns_to_one() {
         let verdict = canaries::transition(&step, &old, &new).map_err(String::from);
         assert_verdict(verdict, is_kept, "was not promoted");
     }
+}
+
+#[test]
+fn an_update_completes_after_an_exit_with_zero_only_if_the_earlier_task_had_exited() {
+    for earlier in [TaskState::Complete, TaskState::Shutdown] {
+        let mut history = History::new(spec("web", 1, UpdateOrder::StopFirst));
+        history.update_image();
+        history.set_update_state(UpdateState::Updating).unwrap();
+        let dismissed = set_desired("first", DesiredState::Shutdown);
+        (history.commit(vec![set_state("first", earlier), dismissed])).unwrap();
+        history.place("second", 1, DesiredState::Running, TaskState::Running);
+        (history.commit(vec![set_state("second", TaskState::Complete)])).unwrap();
+        history.idle(VIEW_AGE);
+        let verdict = history.set_update_state(UpdateState::Completed);
+        assert_verdict(verdict, earlier == TaskState::Complete, "more failures");
+    }
+}
+
+#[test]
+fn a_former_canary_is_stopped_at_once_only_if_the_stable_spec_excludes_its_node() {
+    for (stable_on, is_accepted) in [("b", true), ("a", false)] {
+        let mut spec = spec("web", 1, UpdateOrder::StartFirst);
+        (spec.mode, spec.update_canary) = (Mode::Global, 1);
+        constrain(&mut spec, &format!("node.hostname=={stable_on}"));
+        let mut history = History::without_tasks(spec.clone());
+        Arc::make_mut(&mut spec.task).placement = None;
+        history.update(spec);
+        history.place("canary", 0, DesiredState::Running, TaskState::Running);
+        history.update_image();
+        history.idle(VIEW_AGE + 1);
+        let stop = set_desired("canary", DesiredState::Shutdown);
+        assert_verdict(
+            history.commit(vec![stop]),
+            is_accepted,
+            "before its successor",
+        );
+    }
+}
+
+/// The service `web` has stopped for a moment.
+fn short_outage() -> Outages {
+    [((EffectKind::Service, "web".into()), WATCHED / 10)].into()
+}
+
+#[test]
+fn what_if_needs_a_person_in_vain_only_for_the_spec_of_an_update() {
+    for state in [UpdateState::Updating, UpdateState::Paused] {
+        // Without room, the prediction has a reason other than the spec.
+        for (constraint, is_accepted) in [("node.role==worker", true), ("node.hostname==a", false)]
+        {
+            let mut spec = spec("web", 1, UpdateOrder::StopFirst);
+            constrain(&mut spec, constraint);
+            let mut history = History::new(spec);
+            history.update_image();
+            history.set_update_state(state).unwrap();
+            let verdict = history.predict_stop().check(&short_outage(), WATCHED);
+            assert_verdict(verdict, is_accepted, "what-if has predicted");
+        }
+    }
+}
+
+#[test]
+fn a_doubt_about_a_spec_excuses_only_its_own_service() {
+    let mut history = History::new(spec("web", 1, UpdateOrder::StopFirst));
+    history.update_image();
+    history.set_update_state(UpdateState::Paused).unwrap();
+    let prediction = history.predict_stop();
+    for (kind, name, is_accepted) in [
+        (EffectKind::Replicas, "web", true),
+        (EffectKind::Replicas, "other", false),
+        (EffectKind::Service, "other", false),
+        (EffectKind::Route, "other.example.com", false),
+    ] {
+        let mut outages = short_outage();
+        outages.insert((kind, name.into()), WATCHED);
+        let verdict = prediction.check(&outages, WATCHED);
+        assert_verdict(verdict, is_accepted, "what-if has predicted");
+    }
+}
+
+#[test]
+fn a_task_is_lost_without_a_prediction_only_if_it_was_a_surplus() {
+    let history = History::new(spec("web", 2, UpdateOrder::StartFirst));
+    assert!(!lacks_replicas(history.service(), 3, 2));
+    assert!(lacks_replicas(history.service(), 3, 1));
+    assert!(lacks_replicas(history.service(), 2, 1));
 }

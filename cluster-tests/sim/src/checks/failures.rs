@@ -3,7 +3,7 @@
 use super::updates::config_of;
 use super::{CheckResult, Step};
 use model::service::{FailureAction, RevisionCause, Service, UpdateState, UpdateStatus};
-use model::{ServiceId, Task, TaskState};
+use model::{ServiceId, Task, TaskId, TaskState};
 use std::collections::BTreeMap;
 use store::{Changed, Event};
 
@@ -13,13 +13,14 @@ pub(super) struct Failures {
     services: BTreeMap<ServiceId, Vec<End>>,
 }
 
-#[derive(Clone, Copy)]
 struct End {
     /// Log index.
     at: u64,
     spec_version: u64,
     /// Whether the task was desired during its update, so that its failure must be counted.
     counts: bool,
+    /// The task without which this exit with 0 would be no failure.
+    server: Option<TaskId>,
 }
 
 impl Failures {
@@ -69,14 +70,23 @@ impl Failures {
         let early = new
             .running_at
             .is_none_or(|at| new.status.applied_at.since(at) <= monitor);
-        if ends && early && new.spec_version == service.spec_version {
-            // Whether such an exit is a failure depends on the task's predecessor, which the orchestrator's tests cover.
+        if !ends {
+            return;
+        }
+        let all = self.services.entry(service.id.clone()).or_default();
+        // The leader may first see both exits together.
+        for end in all.iter_mut() {
+            end.counts &= end.server.as_ref() != Some(&new.id);
+        }
+        if early && new.spec_version == service.spec_version {
             let may_be_done = new.status.state == TaskState::Complete && service.spec.may_finish();
-            let all = self.services.entry(service.id.clone()).or_default();
+            let server = may_be_done.then(|| replaced_server(step, new)).flatten();
+            let is_failure = !may_be_done || server.is_some();
             all.push(End {
                 at: step.index,
                 spec_version: new.spec_version,
-                counts: is_under_way(service) && old.is_wanted() && !may_be_done,
+                counts: is_under_way(service) && old.is_wanted() && is_failure,
+                server,
             });
         }
     }
@@ -135,6 +145,18 @@ impl Failures {
         }
         Ok(())
     }
+}
+
+/// The slot's last task from before the update, if it has run another container, and has not exited by itself.
+fn replaced_server(step: &Step<'_>, task: &Task) -> Option<TaskId> {
+    let slot = step.view.tasks_in_slot(&task.service, &task.slot_key());
+    let last = slot
+        .iter()
+        .rfind(|it| it.spec_version < task.spec_version)?;
+    let differs = last.spec.container != task.spec.container
+        || last.spec.force_update != task.spec.force_update;
+    let has_exited = matches!(last.status.state, TaskState::Complete | TaskState::Failed);
+    (differs && last.running_at.is_some() && !has_exited).then(|| last.id.clone())
 }
 
 fn is_under_way(service: &Service) -> bool {

@@ -10,7 +10,7 @@ mod claims;
 mod deadlines;
 mod devices;
 #[cfg(test)]
-mod exemptions;
+pub(crate) mod exemptions;
 mod failures;
 mod images;
 mod jobs;

@@ -21,6 +21,8 @@ pub(super) struct Directory {
     pub(super) written: u64,
     /// The operator has said that tasks may start without it.
     pub(super) is_given_up: bool,
+    /// It came from a host that was not heard, and its own host has not reported since. So the swarm knows nothing of it.
+    pub(super) is_unreported: bool,
     /// The last write of each task that has written to it, by the time of that task's start.
     pub(super) writes: BTreeMap<u64, u64>,
     /// When an import last replaced its files.
@@ -86,6 +88,11 @@ impl Disk {
     pub(super) fn all_files(&self) -> impl Iterator<Item = &Directory> {
         let standbys = self.standbys.values().map(|it| &it.files);
         (self.volumes.values().chain(self.sealed.values())).chain(standbys)
+    }
+
+    pub(super) fn all_files_mut(&mut self) -> impl Iterator<Item = &mut Directory> {
+        let standbys = self.standbys.values_mut().map(|it| &mut it.files);
+        (self.volumes.values_mut().chain(self.sealed.values_mut())).chain(standbys)
     }
 
     pub(super) fn has_mark(&self, volume: &str, mark: &str) -> bool {

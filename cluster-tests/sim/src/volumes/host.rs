@@ -59,7 +59,7 @@ pub(super) struct Host {
     pub(super) reports_fault: bool,
     /// Whether a standalone container mounts its volume that never had a claim.
     pub(super) holds_stray: bool,
-    /// Whether it has reported its copies since it joined, since the last restore, and since it got one of an unheard host.
+    /// Whether it has reported its copies since it joined, and since the last restore.
     pub(super) is_heard: bool,
     /// Whether an operator has decided about the volume, and accepted that this host's tasks may not know.
     pub(super) is_overruled: bool,

@@ -87,7 +87,8 @@ impl Hosts {
         };
         let (mark, written) = (own.mark.clone(), own.written);
         self.note("started", (host, mark, written));
-        let is_newer = |copy: &Directory| copy.written > written && !copy.is_given_up;
+        let is_newer =
+            |copy: &Directory| copy.written > written && !copy.is_given_up && !copy.is_unreported;
         let known = self.all.iter().position(|other| {
             let is_known = other.is_heard && view.node(&other.node).is_some();
             let standbys = other.disk.standbys.values().map(|it| &it.files);
@@ -101,13 +102,19 @@ impl Hosts {
         (self[host].disk.volumes.entry(volume.into())).and_modify(|it| it.is_given_up = false);
     }
 
+    /// The leader has got a list of the host's copies.
+    pub(super) fn note_copies(&mut self, host: usize) {
+        self[host].is_heard = true;
+        (self[host].disk.all_files_mut()).for_each(|it| it.is_unreported = false);
+    }
+
     /// Tasks may from now on start without the writes that exist.
     pub(super) fn give_up_all(&mut self, kind: &'static str, host: usize) {
         self.note(kind, host);
-        let stored = self.all.iter_mut().flat_map(|host| {
-            let standbys = host.disk.standbys.values_mut().map(|it| &mut it.files);
-            (host.disk.volumes.values_mut().chain(standbys)).chain(host.disk.sealed.values_mut())
-        });
+        let stored = self
+            .all
+            .iter_mut()
+            .flat_map(|host| host.disk.all_files_mut());
         let sent = (self.network.packets.iter_mut()).filter_map(|it| match &mut it.message {
             Message::Round(_, _, Some(copy), _) => Some(&mut copy.files),
             _ => None,
@@ -158,8 +165,9 @@ impl Hosts {
             });
         }
         let copy = self[receiver].disk.arrived(volume, mark);
-        // A directory without a mark has taken the place of a volume that was lost.
-        let left = (self[source].disk.volumes.get(volume)).filter(|it| !it.mark.is_empty());
+        // A directory that no claim has marked and no task has written to has taken the place of a volume that was lost.
+        let left = self[source].disk.volumes.get(volume);
+        let left = left.filter(|it| !it.mark.is_empty() || it.written > 0);
         let is_whole = copy.is_some_and(|copy| left.is_none_or(|it| it.writes == copy.writes));
         let is_usable =
             self[source].users.contains_key(volume) || left.is_some_and(|it| !it.is_leaving);

@@ -201,7 +201,8 @@ impl Hosts {
     }
 
     pub(super) fn answer_peer(&mut self, from: usize, to: usize, got: Message) -> Option<Message> {
-        let (peer, own) = (self[from].node.clone(), &mut self.all[to]);
+        let (peer, is_heard) = (self[from].node.clone(), self[from].is_heard);
+        let own = &mut self.all[to];
         match got {
             Message::AskLease(period, id) => {
                 let is_granted = (own.daemon.leases).grant(&peer, &id, own.clock.read(self.now));
@@ -215,14 +216,15 @@ impl Hosts {
                 self.count("granted by a standby");
             }
             Message::AskRound(id, job) => return self.serve_round(from, to, id, job),
-            Message::Round(id, job, copy, boots) => {
+            Message::Round(id, job, mut copy, boots) => {
                 let mut orders = own.daemon.leases.orders().standbys.iter();
                 let order = orders.find(|it| it.primary.copy == id && it.primary.node == peer)?;
-                let old = own.disk.standbys.get(&id).map(|it| &it.files.mark);
-                let is_news = copy.as_ref().is_some_and(|it| old != Some(&it.files.mark));
+                if let Some(StandbyCopy { files, .. }) = &mut copy {
+                    let old = own.disk.standbys.get(&id).map(|it| &it.files);
+                    let is_known = old.is_some_and(|it| it.mark == files.mark && !it.is_unreported);
+                    files.is_unreported = !is_known && !is_heard;
+                }
                 if order.job == job && !own.disk.is_dead && self.take_round(to, &id, &job, copy) {
-                    // The swarm knows nothing of this copy until one of the two hosts reports.
-                    self[to].is_heard &= !is_news || self[from].is_heard;
                     return Some(Message::Committed(id, boots?));
                 }
             }

@@ -15,7 +15,6 @@ use model::container::{Mount, MountKind};
 use model::control::Write;
 use model::service::HostWait;
 use model::volume::backup::{BACKUP_LABEL, SNAPSHOT_LABEL, VolumeBackupChange};
-use model::volume::moves::{Move, Phase};
 use model::{Claim, DesiredState, Feature, Mode, NodeId, Proposal, ServiceSpec, TaskId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,6 +112,9 @@ impl World {
 
     pub(crate) fn volume_tick(&mut self) {
         self.after(TICK, Event::VolumeTick);
+        if self.calm {
+            self.finish_awaited_jobs();
+        }
         self.update_hosts();
         if self.volumes.hosts.goes_wrong(6) {
             self.request_move();
@@ -138,6 +140,17 @@ impl World {
             self.answer_call(call);
         }
         self.take_findings();
+    }
+
+    /// A move waits for the jobs that use its volume, and some jobs here would never end.
+    fn finish_awaited_jobs(&mut self) {
+        let view = &self.checker.reference;
+        let copied = (view.claims()).filter(|claim| claim.moving().is_some_and(|it| it.copied));
+        let tasks = copied.flat_map(|claim| view.tasks_using(claim));
+        let jobs = tasks.filter(|task| task.desired == DesiredState::Complete);
+        for task in Vec::from_iter(jobs.map(|task| task.id.clone())) {
+            (0..HOSTS).for_each(|host| self.exit_with(host, task.clone(), 0));
+        }
     }
 
     /// Tells the model of volumes what has happened to the hosts, their links and their containers.
@@ -299,18 +312,8 @@ impl World {
 
     /// The other rules at rest then require that the tasks run.
     pub(crate) fn volumes_are_at_rest(&self) -> Result<(), String> {
-        let view = &self.checker.reference;
-        // Some jobs here never end.
-        let waits_for_job = |claim: &Claim, moving: &Move| {
-            let mut tasks = view.tasks_using(claim);
-            moving.phase == Phase::Copying
-                && moving.copied
-                && tasks.any(|task| task.desired == DesiredState::Complete)
-        };
-        let is_busy = |claim: &Claim| {
-            claim.is_paused() || claim.moving().is_some_and(|it| !waits_for_job(claim, it))
-        };
-        match view.claims().find(|claim| is_busy(claim)) {
+        let mut claims = self.checker.reference.claims();
+        match claims.find(|claim| claim.moving().is_some() || claim.is_paused()) {
             Some(claim) => Err(format!(
                 "a move or a backup's pause has not ended: {claim:?}"
             )),

@@ -66,6 +66,8 @@ struct Office {
     clock: Clock,
     /// The planner's proposals that are not committed yet.
     proposed: Vec<Vec<Change>>,
+    /// Whether they are committed at once, instead of after a random time without a limit.
+    is_prompt: bool,
 }
 
 impl Office {
@@ -177,6 +179,7 @@ impl World {
             planner: Planner::default(),
             clock: Clock::new(&mut self.rng, self.hosts.now),
             proposed: Vec::new(),
+            is_prompt: false,
         });
         self.step(Input::BecameLeader);
         self.commit();
@@ -326,7 +329,9 @@ impl World {
         {
             return;
         }
-        hosts[host].is_heard |= report.copies.is_some();
+        if report.copies.is_some() {
+            hosts.note_copies(host);
+        }
         hosts.note_confirmation(view, &report.standbys.intact);
         let (node, now) = (report.node.clone(), office.now(hosts.now));
         let answer = exchange(view, &mut office.planner, now, report);
@@ -350,7 +355,7 @@ impl World {
             office.proposed = decided.proposals;
         }
         // Leases are granted while a proposal is on its way.
-        if self.rng.chance(60) {
+        if office.is_prompt || self.rng.chance(60) {
             for changes in std::mem::take(&mut office.proposed) {
                 self.hosts.note("proposed", &changes);
                 self.write(changes);

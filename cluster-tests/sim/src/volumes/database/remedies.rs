@@ -18,8 +18,6 @@ const MOMENT: usize = 10;
 /// The most looks at the problems, and the most refusals in a row that lead to another command.
 const MAX_LOOKS: usize = 12;
 const MAX_REFUSALS: usize = 2;
-/// How often the operator runs one command, which makes a new claim each time, before they turn to the next problem.
-const MAX_REPEATS: usize = 3;
 
 /// The commands in a message, without the program's name.
 fn commands(text: &str) -> impl Iterator<Item = &str> {
@@ -125,7 +123,12 @@ impl World {
         };
         let mut all = problems::of_swarm(&self.store, &facts, self.hosts.now);
         for service in self.store.services() {
-            all.extend(problems::of_service(&self.store, service, self.hosts.now));
+            let mut own = problems::of_service(&self.store, service, self.hosts.now);
+            // This problem repeats the advice of the last task's error, which a frozen service does not try again.
+            if self.store.is_frozen(&service.id) {
+                own.retain(|it| Kind::of(it) != Some(Kind::ServiceReplicas));
+            }
+            all.extend(own);
         }
         problems::sort(&mut all);
         let texts = all.iter().map(|it| {
@@ -152,10 +155,8 @@ impl World {
         all.dedup();
         for command in all {
             let mark = self.store.claim(VOLUME).map(|it| it.mark.clone());
-            let start = format!("{command} with ");
-            let attempt = format!("{start}{mark:?}");
-            let repeats = done.iter().filter(|it| it.starts_with(&start)).count();
-            if done.contains(&attempt) || repeats >= MAX_REPEATS {
+            let attempt = format!("{command} with {mark:?}");
+            if done.contains(&attempt) {
                 continue;
             }
             let why = match self.insist(&command, asks_to_stop(text)) {
@@ -265,6 +266,10 @@ impl World {
         let host = (words.iter()).find_map(|it| it.strip_prefix("host")?.parse().ok());
         let (kind, result) = match (&words[..], host) {
             (["volume", "use", _, "standby", _], Some(host)) => self.use_standby(host, force)?,
+            // The advice leaves the choice of the copy to the operator, who takes none on a disk that returns errors.
+            (["volume", "use", _, "copy", _], Some(host)) if self.hosts[host].disk.is_dead => {
+                return None;
+            }
             // For the current copy, the client only renews the claim, and stops nothing.
             (["volume", "use", _, _], Some(host)) if self.primary() == Some(host) => {
                 ("remedy: claim", self.choose(host))

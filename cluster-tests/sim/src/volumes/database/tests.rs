@@ -1,5 +1,6 @@
 //! Runs the simulation of volumes over many seeds, and checks that they reach what the rules are about.
 
+use super::World;
 use crate::Counts;
 
 /// The default number of seeds. `scripts/slow sim` runs more.
@@ -114,6 +115,22 @@ fn the_rules_of_volumes_hold_on_seeds_that_once_failed() {
     for seed in REGRESSION_SEEDS {
         if let Err(failure) = crate::run_volumes(seed) {
             panic!("{failure}");
+        }
+    }
+}
+
+#[test]
+fn a_slow_failover_is_rejected() {
+    for (delay, is_accepted) in [("15s", true), ("25s", false)] {
+        let mut world = World::new(0);
+        world.ask_for_standbys(Some(1), &format!("auto,failover-after={delay}"));
+        world.bring_back(true);
+        world.pass(40);
+        assert_eq!(world.hosts.violation, None);
+        world.check_failover();
+        match world.hosts.violation {
+            None => assert!(is_accepted, "the rule accepts too much"),
+            Some(what) => assert!(!is_accepted && what.contains("no standby has"), "{what}"),
         }
     }
 }

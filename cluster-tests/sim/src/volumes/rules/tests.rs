@@ -1,12 +1,19 @@
 //! Each exemption of the rules has a history just inside it, and one just outside.
 
 use super::*;
+use crate::checks::exemptions::swarm_of;
 use crate::volumes::disk::{Lease, StandbyCopy};
-use model::volume::standby::Member;
+use model::ClaimState;
+use model::volume::standby::{Job, Member, Orders, Peer, Standby};
 
-/// Two hosts with the volume. The second has written to it last, and its task still runs.
+const NODES: [&str; 3] = ["a", "b", "c"];
+
+/// The first two hosts have the volume. The second has written to it last, and its task still runs.
 fn two_copies() -> Hosts {
-    let mut hosts = Hosts::new(0, 2, Timestamp(0));
+    let mut hosts = Hosts::new(0, NODES.len(), Timestamp(0));
+    for (host, node) in hosts.all.iter_mut().zip(NODES) {
+        host.node = node.into();
+    }
     for host in 0..2 {
         (hosts[host].disk.volumes).insert(VOLUME.into(), Directory::default());
         hosts.start(host, VOLUME, &Store::new());
@@ -94,6 +101,148 @@ fn only_a_requested_failover_may_lose_more_than_the_policy_allows() {
             is_rejected(&hosts, "loses the writes"),
             !is_allowed,
             "{lost:?}"
+        );
+    }
+}
+
+/// The third host, which has reported its copies, gets a round from the second.
+fn copy_to_standby(hosts: &mut Hosts) {
+    let order = Standby {
+        primary: Peer {
+            copy: "copy".into(),
+            node: hosts[1].node.clone(),
+            addr: None,
+        },
+        term: String::new(),
+        volumes: vec![VOLUME.into()],
+        every: Duration::ZERO,
+        is_sync: false,
+        job: Job::Follow,
+        images: Vec::new(),
+    };
+    let orders = Orders {
+        standbys: vec![order],
+        ..Orders::default()
+    };
+    hosts[2].daemon.leases.follow(orders, Duration::ZERO);
+    let copy = StandbyCopy {
+        files: hosts[1].disk.volumes[VOLUME].clone(),
+        term: String::new(),
+        taken: hosts.now,
+        reserved_for: None,
+        is_damaged: false,
+    };
+    let round = Message::Round("copy".into(), Job::Follow, Some(copy), None);
+    hosts.answer_peer(1, 2, round);
+}
+
+#[test]
+fn a_task_starts_beside_a_later_copy_only_if_no_host_has_reported_it() {
+    type Events = fn(&mut Hosts);
+    let histories: [(Events, bool); 5] = [
+        (copy_to_standby, true),
+        // Its source has reported it.
+        (
+            |hosts| {
+                hosts.note_copies(1);
+                copy_to_standby(hosts);
+            },
+            false,
+        ),
+        // The standby has reported it.
+        (
+            |hosts| {
+                copy_to_standby(hosts);
+                hosts.note_copies(2);
+            },
+            false,
+        ),
+        // The standby has reported an earlier round with the same mark.
+        (
+            |hosts| {
+                copy_to_standby(hosts);
+                hosts.note_copies(2);
+                copy_to_standby(hosts);
+            },
+            false,
+        ),
+        // The standby has reported another later copy.
+        (
+            |hosts| {
+                hosts[2].disk.volumes = hosts[1].disk.volumes.clone();
+                copy_to_standby(hosts);
+            },
+            false,
+        ),
+    ];
+    for (number, (history, is_allowed)) in histories.into_iter().enumerate() {
+        let mut hosts = two_copies();
+        hosts.note_copies(2);
+        history(&mut hosts);
+        assert_eq!(hosts[2].disk.standbys.len(), 1);
+        hosts[1].disk.volumes.clear();
+        hosts.start(0, VOLUME, &swarm_of(&NODES));
+        assert_eq!(
+            is_rejected(&hosts, "host 2 has later writes"),
+            !is_allowed,
+            "history {number}"
+        );
+    }
+}
+
+#[test]
+fn a_move_leaves_other_files_behind_only_in_a_directory_that_was_never_the_volume() {
+    // The mark of the source's directory, whether a task has written to it, and whether one uses it.
+    for (mark, is_written, is_used, is_allowed) in [
+        ("", false, false, true),
+        ("mark", false, false, false),
+        ("", true, false, false),
+        ("", false, true, false),
+    ] {
+        let mut hosts = two_copies();
+        let other = Directory {
+            mark: mark.into(),
+            is_leaving: true,
+            writes: [(0, 0)].into(),
+            ..Directory::default()
+        };
+        let copy = hosts[1].disk.volumes.insert(VOLUME.into(), other).unwrap();
+        hosts[2]
+            .disk
+            .volumes
+            .insert(VOLUME.into(), copy.marked("move"));
+        assert!(!is_written || hosts.write(1, VOLUME));
+        if !is_used {
+            hosts[1].users.clear();
+        }
+        let view = swarm_of(&NODES);
+        let source = view.node(&hosts[1].node).unwrap();
+        let claim = Claim::with_mark(
+            VOLUME.into(),
+            "mark".into(),
+            "db",
+            source,
+            ClaimState::Marked,
+        );
+        let moved = Move {
+            id: "move".into(),
+            receiver: hosts[2].node.clone(),
+            from: String::new(),
+            to: String::new(),
+            phase: moves::Phase::Finishing,
+            progress: Default::default(),
+            copied: true,
+            since: hosts.now,
+            stopped_at: None,
+            error: String::new(),
+            fault: None,
+            undoes: None,
+        };
+        hosts.check_switch(&claim, &moved);
+        assert_eq!(
+            is_rejected(&hosts, "moved from"),
+            !is_allowed,
+            "{mark:?} {is_written} {is_used}"
         );
     }
 }
