@@ -155,7 +155,7 @@ impl WholeBackup {
         snapshot.paths.add(walk::ROOT.into());
         let blobs = self.index(repository)?;
         let is_previous_intact = std::thread::scope(|scope| {
-            // Only the progress needs the total, so a thread that cannot start is no error.
+            // Only the progress needs the total, so the backup goes on if this thread cannot start.
             let _ = std::thread::Builder::new().spawn_scoped(scope, || {
                 let sizes = Walk::new(session, root, None, self.at).map(|it| it.node.meta.size);
                 session.expect(sizes.fold(0, u64::saturating_add));
