@@ -83,7 +83,7 @@ fn start(config: Config, args: &[OsString]) -> anyhow::Result<()> {
     log::set_json(config.json_log);
     sandbox::return_freed_memory();
     let log = log::start(&config.log_level);
-    for warning in config.warnings.iter().chain(&config.hold_warning()) {
+    for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -161,7 +161,10 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let mut swarm_config = SwarmConfig::new(config.data_root.join("swarm"));
     swarm_config.standby_dir = Some(config.exec_root.join("standby"));
     swarm_config.unlock_key = config.unlock_key.clone();
-    swarm_config.release = config.release;
+    swarm_config.hold = host.hold.clone();
+    if let Some(warning) = host.hold.warning() {
+        tracing::warn!("{warning}");
+    }
     let swarm = Swarm::open(swarm_config).await;
     let (busy, agent_runs) = watch::channel(false);
     let host_ends = Arc::new(AtomicBool::new(false));

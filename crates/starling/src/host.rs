@@ -28,6 +28,7 @@ pub(crate) struct Host {
     network_warnings: RwLock<Vec<String>>,
     pub(crate) devices: crate::devices::Devices,
     pub(crate) disk_space: DiskSpace,
+    pub(crate) hold: node::swarm::Hold,
     pub(crate) routing: Routing,
     pub(crate) local_backups: LocalBackups,
 }
@@ -39,6 +40,7 @@ impl Host {
             id,
             devices: crate::devices::Devices::new(config.defaults.cdi.clone()),
             disk_space: DiskSpace::of(config.data_root.clone()),
+            hold: node::swarm::Hold::open(&config.data_root, config.release),
             routing: Routing::new(&config.data_root, &config.exec_root),
             local_backups: LocalBackups::open(&config.data_root),
             config: RwLock::new(Arc::new(config)),
@@ -112,7 +114,7 @@ impl node::Host for Host {
             generic: [config.generic_resources.clone(), offer.resources].concat(),
             device_aliases: offer.aliases,
             allows_privileged: config.allow_privileged_services,
-            features: config.release.features(),
+            features: self.hold.release().features(),
             disk_nearly_full: self.disk_space.is_nearly_full(),
             // These depend on the node's cluster, if any.
             unlock_fingerprint: String::new(),
@@ -208,7 +210,7 @@ impl api::backend::Host for Host {
                 .into_iter()
                 .chain(crate::dockerd::warning(&config.data_root)),
         );
-        of_host.extend(config.hold_warning());
+        of_host.extend(self.hold.warning());
         of_host.extend(self.disk_space.problem().map(|it| it.to_string()));
         of_host.extend(
             self.local_backups

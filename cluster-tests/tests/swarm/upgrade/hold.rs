@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::registries::{says, sh};
 use cluster_tests::hosts::service::{Service, ids, serves};
-use cluster_tests::hosts::{Cluster, Daemon, Host, Story, eventually};
+use cluster_tests::hosts::{Cluster, Daemon, Host, IMAGE, Story, eventually};
 use test_support::DEADLINE;
 
 use super::stack::{Shop, managers_of};
@@ -52,7 +52,7 @@ fn held_hosts_deploy_a_protected_stack_and_return_to_0_6_0_with_it() -> Result<(
             sh(manager, "starling service exec shop_db sh -c 'echo kept >/data/state'")?;
             shop.deploy("second")?;
             let gather = "cd ../shop; ! starling stack deploy --resolve-image never --spread=false shop 2>&1";
-            says(manager, gather, "remove hold-version")?;
+            says(manager, gather, "swarm end-hold")?;
             let snapshots = || sh(manager, "ls data/swarm/raft | grep snapshot || true");
             let before = snapshots()?;
             eventually("a new snapshot", DEADLINE, || {
@@ -123,5 +123,104 @@ fn a_new_swarm_is_held_and_a_late_hold_is_a_problem_that_replaces_no_task() -> R
     change(manager, &held)?;
     shows(manager, "info", "this manager cannot return to 0.6.0")?;
     shows(manager, "swarm doctor", "hold-version is set on m1")?;
+    cluster.take_down()
+}
+
+#[test]
+fn all_hosts_are_upgraded_and_return_under_writes_with_a_failover_in_between() -> Result<()> {
+    let Some((cluster, released)) = managers_of(VERSION)? else {
+        return Ok(());
+    };
+    let (story, manager) = (Story::begin("to this version and back"), cluster.host("m1"));
+    let shop = Shop::prepare(&cluster)?;
+    let exec = |script: &str| {
+        let script = format!("starling service exec notes sh -c '{script}'");
+        eventually(&script, DEADLINE, || sh(manager, &script))
+    };
+    // A move to the standby ends with a round, which must bring the new line.
+    let hands_over = |line: &str| {
+        exec(&format!("echo {line} >>/data/lines"))?;
+        eventually("the volume with rounds moves", DEADLINE, || {
+            let standby = shop.claim("with-rounds")?["Standbys"]["Members"][0]["Host"].clone();
+            sh(
+                manager,
+                &format!("starling volume move with-rounds {standby}"),
+            )
+        })?;
+        exec(&format!("grep {line} /data/lines"))
+    };
+    story.step("0.6.0 deploys a stack, and a service with rounds", || {
+        shop.deploy("first")?;
+        sh(
+            manager,
+            &format!(
+                "starling service create --name notes --stop-signal KILL --update-monitor 200ms --mount src=with-rounds,dst=/data \
+                 --label starling.standby=every=5s {IMAGE} sleep 1d"
+            ),
+        )?;
+        exec("echo before >/data/lines")
+    })?;
+    story.step("all hosts are upgraded with a hold", || {
+        shop.outlives_the_change_to(&with_args(&["--hold-version", VERSION])?)?;
+        let notes = "swarm doctor --format '{{range .Notes}}{{.Problem}}{{end}}'";
+        shows(manager, notes, "the supervisor of ")?;
+        shows(manager, notes, "the server of volume shop_dir.data (0.6.0)")?;
+        hands_over("held")
+    })?;
+    story.step("a standby takes over, and the lost host is back", || {
+        shop.deploy("second")?;
+        shop.survives_its_host()?;
+        for lost in cluster.hosts().filter(|it| !it.is_up()) {
+            lost.start()?;
+        }
+        cluster.wait_all_ready()
+    })?;
+    story.step("all hosts return", || {
+        shop.outlives_the_change_to(&released)?;
+        shop.serves("second")?;
+        hands_over("returned")?;
+        ensure!(exec("cat /data/lines")? == "before\nheld\nreturned");
+        sh(manager, "starling volume backup check shop_dir.data")
+    })?;
+    story.step("its standby takes over again", || {
+        shop.deploy("third")?;
+        shop.survives_its_host()
+    })?;
+    cluster.take_down()
+}
+
+#[test]
+fn one_command_ends_the_hold_of_all_nodes_for_good() -> Result<()> {
+    let held = with_args(&["--hold-version", VERSION])?;
+    let hosts = Cluster::builder().managers(3).workers(1);
+    let cluster = hosts.daemon(held.clone()).start()?;
+    let [manager, worker] = ["m1", "w1"].map(|name| cluster.host(name));
+    Service::named("web").replicas(4).create(&manager.api())?;
+    let new_feature = format!(
+        "echo 'services: {{db: {{image: {IMAGE}, command: sleep 1d}}}}' >compose.yaml
+         starling stack deploy --dry-run --resolve-image never --protect --spread=false shop 2>&1"
+    );
+    ensure!(sh(manager, &new_feature).is_err());
+
+    worker.crash()?;
+    shows(manager, "node ls", "Down")?;
+    let refusal = manager.cli_refuses("swarm end-hold", &[])?;
+    ensure!(refusal.contains("node w1 is not ready"), "{refusal}");
+    says(manager, "starling info 2>&1", "hold-version is 0.6.0")?;
+    worker.start()?;
+    cluster.wait_all_ready()?;
+
+    let before = ids(&serves(&manager.api(), "web", 4, DEADLINE)?);
+    says(manager, "starling swarm end-hold", "The hold has ended")?;
+    eventually("a new feature is accepted", DEADLINE, || {
+        sh(manager, &new_feature)
+    })?;
+    for host in [manager, worker] {
+        host.replace_daemon(held.clone())?;
+        cluster.wait_all_ready()?;
+    }
+    says(manager, "starling swarm end-hold", "No node is held")?;
+    sh(manager, &new_feature)?;
+    ensure!(ids(&serves(&manager.api(), "web", 4, DEADLINE)?) == before);
     cluster.take_down()
 }

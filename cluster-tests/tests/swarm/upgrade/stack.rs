@@ -94,12 +94,18 @@ impl<'a> Shop<'a> {
         eventually("the host names", DEADLINE, || sh(self.manager()?, both))
     }
 
+    pub(super) fn claim(&self, volume: &str) -> Result<serde_json::Value> {
+        let list = self.manager()?.api().get("/volumes?claims=1")?;
+        let mut claims = list["Starling"]["Claims"].as_array().into_iter().flatten();
+        let claim = claims.find(|it| it["Volume"] == volume);
+        (claim.cloned()).with_context(|| format!("no claim of {volume} in {list}"))
+    }
+
     /// Waits until the standby is in step, and returns the primary.
     fn in_step(&self) -> Result<&'a Host> {
         eventually("the standby is in step", DEADLINE, || {
-            let list = self.manager()?.api().get("/volumes?claims=1")?;
-            let claim = &list["Starling"]["Claims"][0];
-            ensure!(claim["Standbys"]["Members"][0]["InStep"] == true, "{list}");
+            let claim = self.claim("shop_dir.data")?;
+            ensure!(claim["Standbys"]["Members"][0]["InStep"] == true, "{claim}");
             Ok(self.0.host(claim["Host"].as_str().context("no host")?))
         })
     }

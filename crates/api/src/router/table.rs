@@ -53,6 +53,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET  "/events"    "system.events"     Read System   Client |call| events::stream(call).await;
     GET  "/audit"     "system.audit"      Read System   Client |call| audit::list(call).await;
     GET  "/system/df" "system.disk_usage" Read System   Client |call| disk_usage::measure(call).await;
+    POST "/hold/end"  "system.end_hold"   Write System  Tunnel |call| swarm::end_hold(call).await;
     POST "/auth"      "registry.login"    Read Registry Client |call| login::login(call).await;
     // There are no plugins, and none can be installed.
     GET  "/plugins"   "plugin.list"       Read Plugin   Client |_call| Ok(body::json(&[(); 0]));

@@ -59,6 +59,7 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "OPTIONS /{path..}",
             "GET /_ping",
             "HEAD /_ping",
+            "POST /hold/end",
             "GET /containers/{id..}/json",
             "GET /containers/{id..}/top",
             "GET /containers/{id..}/stats",

@@ -64,8 +64,9 @@ fn merge(diagnosis: &mut types::Diagnosis, all: Vec<Problem>) {
     for problem in problems::by_cause(all) {
         let (node, counts) = (problem.node.clone(), problem.counts());
         let is_finding = Kind::of(&problem).is_some_and(Kind::is_finding);
-        // A host's answer to the probes is newer than its last report.
-        let is_superseded = reported_check(&problem).is_some()
+        // A host's answer to the probes is newer than its last report, but has no notes.
+        let is_superseded = counts
+            && reported_check(&problem).is_some()
             && diagnosis
                 .hosts
                 .iter()

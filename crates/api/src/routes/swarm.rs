@@ -243,6 +243,13 @@ pub(crate) async fn change_address(call: Call) -> Result<Response<Body>, ApiErro
     Ok(body::empty(StatusCode::OK))
 }
 
+/// Route `system.end_hold`: Ends this host's `hold-version` permanently, if it has one.
+/// - Response 200
+pub(crate) async fn end_hold(call: Call) -> Result<Response<Body>, ApiError> {
+    call.api.swarm.end_hold().await?;
+    Ok(body::empty(StatusCode::OK))
+}
+
 pub(crate) async fn leave(call: Call) -> Result<Response<Body>, ApiError> {
     call.api.swarm.leave(call.query.flag("force")).await?;
     Ok(body::empty(StatusCode::OK))

@@ -234,6 +234,10 @@ impl Swarm for Scoped {
         self.refuse()
     }
 
+    async fn end_hold(&self) -> Result<(), ControlError> {
+        self.refuse()
+    }
+
     async fn unlock(&self, _: &str) -> Result<(), Error> {
         self.refuse().map_err(Error::Control)
     }

@@ -603,6 +603,9 @@ impl Swarm for Fake {
     ) -> Result<(), ControlError> {
         Ok(())
     }
+    async fn end_hold(&self) -> Result<(), ControlError> {
+        Ok(())
+    }
     async fn leave(&self, _: bool) -> Result<(), ControlError> {
         Ok(())
     }

@@ -61,6 +61,7 @@ mod listeners;
 pub mod logs;
 mod merge;
 pub mod networks;
+mod old_processes;
 mod oom;
 mod paths;
 mod propagation;

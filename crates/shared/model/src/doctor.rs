@@ -83,6 +83,8 @@ impl Problem {
     pub const ROUTES: &str = "routes";
     /// The check of nodes' certificates.
     pub const CERTIFICATES: &str = "certificates";
+    /// The check of processes that run another version than their daemon. Its problems are only notes.
+    pub const PROCESSES: &str = "processes";
 
     /// A problem that breaks services now.
     pub fn severe(check: &str, problem: impl Into<String>, remedy: impl Into<String>) -> Problem {

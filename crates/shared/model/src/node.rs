@@ -9,8 +9,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 /// How an operator ends a hold.
-pub const END_HOLD: &str =
-    "remove hold-version from the settings of each held daemon, and restart it";
+pub const END_HOLD: &str = "run 'starling swarm end-hold'";
 
 /// A node in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -86,20 +86,10 @@ pub(crate) struct Config {
     pub(crate) networks: engine::networks::NetworkDefaults,
     /// How long service tasks keep running without the daemon. `None` selects the default.
     pub(crate) absence_limit: Option<Duration>,
-    /// The release whose features and formats the daemon uses: an earlier one during a hold.
+    /// The release that `hold-version` names, or this one.
     pub(crate) release: Release,
     /// Warnings about settings that have no effect.
     pub(crate) warnings: Vec<String>,
-}
-
-impl Config {
-    /// What the log and `info` say during a hold.
-    pub(crate) fn hold_warning(&self) -> Option<String> {
-        let version = (self.release < Release::CURRENT).then(|| self.release.version())?;
-        Some(format!(
-            "hold-version is {version}, so what needs a later version is refused or has no effect"
-        ))
-    }
 }
 
 /// The settings as given, before validation.

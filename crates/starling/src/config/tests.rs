@@ -488,20 +488,16 @@ fn flags_have_the_syntax_of_go_programs() {
 
 #[test]
 fn a_hold_names_a_release_and_outlasts_a_reload() {
-    check(
-        &[],
-        "{}",
-        Ok(|c| c.release == Release::CURRENT && c.hold_warning().is_none()),
-    );
+    check(&[], "{}", Ok(|c| c.release == Release::CURRENT));
     check(
         &["--hold-version", "0.6.0"],
         "",
-        Ok(|c| c.release == Release::V0_6 && c.hold_warning().is_some()),
+        Ok(|c| c.release == Release::V0_6),
     );
     check(
         &["--hold-version", env!("CARGO_PKG_VERSION")],
         "",
-        Ok(|c| c.hold_warning().is_none()),
+        Ok(|c| c.release == Release::CURRENT),
     );
     for bad in ["", "0.5.0", "0.6", "v0.6.0", "0.6.1", "9.0.0", "true"] {
         check(

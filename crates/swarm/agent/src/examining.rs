@@ -100,9 +100,10 @@ async fn report(executor: Arc<dyn Executor>, outbound: mpsc::Sender<pb::ToManage
         found.truncate(MAX_REPORTED);
         if found != told {
             told.clone_from(&found);
-            let all = found.into_iter().map(Into::into).collect();
+            let (notes, all) = (found.into_iter().map(pb::Problem::from))
+                .partition(|it| it.check == model::doctor::Problem::PROCESSES);
             let beat = pb::Heartbeat {
-                problems: Some(pb::HostProblems { all }),
+                problems: Some(pb::HostProblems { all, notes }),
                 ..Default::default()
             };
             // When the queue is closed the session ends anyway.

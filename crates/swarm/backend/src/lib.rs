@@ -50,6 +50,8 @@ pub trait Swarm: Send + Sync + 'static {
     async fn join(&self, request: Join) -> Result<(), ControlError>;
     /// Changes this host's addresses in the cluster.
     async fn change_address(&self, request: AddressRequest) -> Result<(), ControlError>;
+    /// Ends this host's hold at an earlier release, if it has one.
+    async fn end_hold(&self) -> Result<(), ControlError>;
     /// Leaves the cluster.
     async fn leave(&self, force: bool) -> Result<(), ControlError>;
     /// Starts this manager, if it is locked and this is its key.

@@ -1,6 +1,8 @@
 //! Tunable settings of a Raft group.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use crate::{Compaction, Member, WrappingKey};
@@ -51,11 +53,15 @@ pub struct Config {
     /// How long a new member may make no progress before its join is aborted.
     pub join_timeout: Duration,
     /// The newest format of entries and snapshots that this member can read. It is reported to the leader; see
-    /// [`Raft::common_format`](crate::Raft::common_format).
-    pub reads: u32,
+    /// [`Raft::common_format`](crate::Raft::common_format). It may rise while the member runs.
+    pub reads: Arc<AtomicU32>,
 }
 
 impl Config {
+    pub(crate) fn reads(&self) -> u32 {
+        self.reads.load(Ordering::SeqCst)
+    }
+
     /// The defaults for a LAN.
     #[must_use]
     pub fn new(dir: impl Into<PathBuf>, me: Member) -> Self {
@@ -74,7 +80,7 @@ impl Config {
             segment_bytes: SEGMENT_BYTES,
             max_entry_bytes: MAX_ENTRY_BYTES,
             join_timeout: JOIN_TIMEOUT,
-            reads: 0,
+            reads: Arc::default(),
         }
     }
 }

@@ -172,7 +172,7 @@ impl Inner {
     pub(crate) fn formats(&self) -> Vec<(Member, u32)> {
         let max_format = |member: &Member| {
             if member.raft_id == self.me() {
-                self.config.reads
+                self.config.reads()
             } else {
                 self.peers.get(member).max_format()
             }

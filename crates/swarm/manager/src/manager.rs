@@ -117,7 +117,7 @@ impl Manager {
             let identity = credentials.get().identity.clone();
             let me = raft_config.me.raft_id;
             let max_entry = raft_config.max_entry_bytes;
-            let reads = raft_config.reads;
+            let reads = Arc::clone(&raft_config.reads);
             let connector = Connector::new(Arc::clone(&credentials));
             let (machine, applied) = Machine::new();
             let authorizer = Authorizer::new(Arc::clone(&credentials), Arc::clone(&machine));

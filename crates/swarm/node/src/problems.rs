@@ -23,6 +23,8 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
     problems.extend(swarm.user_port_problem());
     problems.extend(swarm.peer_port_problem());
     problems.extend(swarm.set_aside_problem());
+    problems.extend(swarm.long_hold_problem());
+    problems.extend(engine.old_processes());
     if swarm.is_renewal_overdue() {
         problems.push(Problem::warning(
             Problem::CERTIFICATES,

@@ -178,6 +178,14 @@ impl backend::Swarm for SwarmBackend {
         Ok(())
     }
 
+    async fn end_hold(&self) -> Result<(), ControlError> {
+        let swarm = self.swarm.clone();
+        let ended = isolation::plain::spawn_blocking(move || swarm.end_hold()).await;
+        (ended.unwrap_or_else(|error| Err(error.into()))).map_err(|error| {
+            ControlError::FailedPrecondition(format!("cannot store the end of the hold: {error}"))
+        })
+    }
+
     async fn change_address(&self, request: AddressRequest) -> Result<(), ControlError> {
         let AddressRequest {
             advertise_addr,

@@ -79,9 +79,11 @@ kinds! {
     NodeCertificate "node-certificate" "certificates" "A node has a problem with its certificate"
         "it is renewed, or the CA's rotation ends";
     VersionHeld "version-held" "version" "Daemons have `hold-version`, so the swarm uses nothing that needs a later version"
-        "no daemon has that setting";
+        "`swarm end-hold` has run, or no daemon has that setting";
     HoldIneffective "hold-ineffective" "version" "Daemons have `hold-version`, but the managers' log already has a later format"
-        "no daemon has that setting";
+        "`swarm end-hold` has run, or no daemon has that setting";
+    OldProcesses "old-processes" "version" "A supervisor or a volume's server runs another version than its daemon"
+        "its containers have restarted";
     RestoreWaiting "restore-waiting" "restore" "A restored swarm waits for its nodes before it changes anything"
         "the nodes are back or removed, or the wait is over";
     RestoreAbsent "restore-absent" "restore" "Nodes have not returned to a restored swarm"

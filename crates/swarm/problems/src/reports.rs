@@ -25,11 +25,13 @@ impl HostReport {
                 doctor::Problem::DISK => Kind::DiskLow,
                 doctor::Problem::ROUTES => Kind::RouterFailing,
                 doctor::Problem::CERTIFICATES => Kind::NodeCertificate,
+                doctor::Problem::PROCESSES => Kind::OldProcesses,
                 _ => Kind::HostSetup,
             };
             let check = String::from_iter(it.check.chars().take(MAX_CHECK_CHARS));
             if kept.len() < MAX_CHECKS && kept.iter().all(|it| it.subject != check) {
                 kept.push(match it.severe {
+                    _ if kind == Kind::OldProcesses => kind.note(&check, it.problem, it.remedy),
                     true => kind.error(&check, it.problem, it.remedy),
                     false => kind.warning(&check, it.problem, it.remedy),
                 });

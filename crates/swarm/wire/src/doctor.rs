@@ -94,6 +94,8 @@ pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
             .problems
             .into_iter()
             .flatten()
+            // Notes reach the leader with a heartbeat. Here, they would become findings.
+            .filter(|it| it.check != Problem::PROCESSES)
             .map(Into::into)
             .collect(),
         decrypted_peers: indexes(symptoms.decrypted.peers),

@@ -5,6 +5,7 @@ mod backup;
 mod ca;
 mod doctor;
 mod encrypt;
+mod hold;
 mod routing;
 pub mod setup;
 mod token;
@@ -89,6 +90,9 @@ pub enum SwarmCommand {
     /// Change the address of this node, or tell it where its managers are
     #[command(after_help = address::HELP)]
     ChangeAddress(address::AddressArgs),
+    /// End the hold after an upgrade, so that the swarm uses its new version fully
+    #[command(after_help = hold::HELP)]
+    EndHold,
     /// Leave the swarm
     Leave(LeaveArgs),
 }
@@ -374,6 +378,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a SwarmCommand) -> BoxedFutu
             SwarmCommand::UnlockKey(args) => unlock::unlock_key(session, args).await,
             SwarmCommand::Update(args) => update(session, args).await,
             SwarmCommand::ChangeAddress(args) => address::run(session, args).await,
+            SwarmCommand::EndHold => hold::end(session).await,
             SwarmCommand::Leave(args) => {
                 let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
                 let leave = session.client.post("/swarm/leave", query, None::<&()>);

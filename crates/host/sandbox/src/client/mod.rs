@@ -125,6 +125,11 @@ impl Supervisor {
         }))
     }
 
+    /// Whether the container is with a supervisor that runs another executable than this daemon.
+    pub fn is_with_older(&self, id: &str) -> bool {
+        self.0.holders().contains_key(id)
+    }
+
     /// The process ID of the supervisor that starts containers, in its own PID namespace.
     pub fn pid(&self) -> i32 {
         self.0.current.hello.pid

@@ -132,7 +132,7 @@ impl pb::raft_server::Raft for RaftService {
         if self.can_reply_directly(&rpc) {
             return Ok(Response::new(pb::AppendReply {
                 result: Some(Reply::Success(pb::Done {})),
-                reads: self.inner.config.reads,
+                reads: self.inner.config.reads(),
             }));
         }
         let reply = self
@@ -151,7 +151,7 @@ impl pb::raft_server::Raft for RaftService {
         };
         Ok(Response::new(pb::AppendReply {
             result: Some(result),
-            reads: self.inner.config.reads,
+            reads: self.inner.config.reads(),
         }))
     }
 
@@ -254,7 +254,7 @@ impl RaftService {
         let applied = self.inner.raft.metrics().borrow().last_applied;
         self.follows(&vote).then(|| pb::BeatReply {
             applied: applied.map_or(0, |id| id.index),
-            reads: self.inner.config.reads,
+            reads: self.inner.config.reads(),
         })
     }
 

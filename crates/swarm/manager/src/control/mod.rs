@@ -50,7 +50,7 @@ pub(crate) struct LocalControl {
     /// This manager's node.
     pub(crate) node: NodeId,
     /// The newest log format that it announces.
-    pub(crate) reads: u32,
+    pub(crate) reads: Arc<std::sync::atomic::AtomicU32>,
     pub(crate) sessions: Arc<crate::dispatcher::Sessions>,
     pub(crate) machine: Arc<Machine>,
     pub(crate) raft: Raft,

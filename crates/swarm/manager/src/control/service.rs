@@ -95,7 +95,8 @@ impl Control for ControlService {
     ) -> Result<Response<pb::FormatReply>, Status> {
         self.authorizer.manager(&request)?;
         // A hold may have come after the log has moved on.
-        let reads = self.here.reads.max(self.here.machine.view().format());
+        let reads = self.here.reads.load(std::sync::atomic::Ordering::SeqCst);
+        let reads = reads.max(self.here.machine.view().format());
         Ok(Response::new(pb::FormatReply { reads }))
     }
 

@@ -348,7 +348,8 @@ impl DispatcherService {
                     problems: Some(problems),
                     ..
                 })) => {
-                    self.doctor.hear(session, &node, problems.all);
+                    self.doctor
+                        .hear(session, &node, [problems.all, problems.notes].concat());
                     Input::Heartbeat { node, session }
                 }
                 Some(Message::Heartbeat(Heartbeat {

@@ -43,8 +43,7 @@ pub(super) struct LocalNode {
     pub(super) refusal: watch::Sender<String>,
     pub(super) connector: Connector,
     pub(super) manager: Option<Manager>,
-    /// The newest log format that it announces.
-    reads: u32,
+    hold: super::Hold,
     state: Mutex<State>,
     taken: Instant,
     stop: CancellationToken,
@@ -94,7 +93,7 @@ impl LocalNode {
             refusal: watch::Sender::default(),
             credentials,
             manager,
-            reads: config.release.format(),
+            hold: config.hold.clone(),
             state: Mutex::new(state),
             taken: Instant::now(),
             stop: CancellationToken::new(),
@@ -245,7 +244,7 @@ impl LocalNode {
                 raft_id: raft.id,
                 addr: state.advertise_addr.clone(),
                 forwarded: false,
-                reads: self.reads,
+                reads: self.hold.release().format(),
             };
             (request, state.managers.clone())
         };
@@ -325,7 +324,7 @@ pub(super) fn raft_config(
         election_min: config.raft.election_min,
         election_max: config.raft.election_max,
         compaction: raft.compaction(),
-        reads: config.release.format(),
+        reads: Arc::clone(&config.hold.reads),
         ..defaults
     }
 }

@@ -34,6 +34,7 @@ pub use backend::LocalState;
 pub use ca_client::{enroll, until_outdated};
 pub use error::SwarmError;
 pub use force_new_cluster::{Addresses, Recover};
+pub use hold::Hold;
 pub use info::{Info, join_tokens, labelled_token};
 pub use init::Init;
 pub use join::Join;
@@ -70,8 +71,8 @@ pub struct SwarmConfig {
     pub standby_dir: Option<PathBuf>,
     /// Where a locked manager gets its unlock key by itself.
     pub unlock_key: Option<KeySource>,
-    /// The release whose log format it announces: an earlier one during a hold.
-    pub release: model::feature::Release,
+    /// Decides the log format that it announces.
+    pub hold: Hold,
     keys: keys::Keys,
     /// The Raft timeouts.
     pub raft: RaftTiming,
@@ -111,7 +112,7 @@ impl SwarmConfig {
             dir: dir.into(),
             standby_dir: None,
             unlock_key: None,
-            release: model::feature::Release::CURRENT,
+            hold: Hold::default(),
             keys: keys::Keys::default(),
             raft: RaftTiming::default(),
             limits: leader::Limits::default(),

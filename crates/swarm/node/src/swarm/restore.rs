@@ -175,7 +175,7 @@ impl Swarm {
             ca: founder.ca,
             now: Timestamp(unix_nanos()),
             node_wait: request.node_wait,
-            format: self.inner.config.release.format(),
+            format: self.inner.config.hold.release().format(),
             hosts_lost,
         };
         let mut restored = Restored {

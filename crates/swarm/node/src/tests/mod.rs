@@ -47,7 +47,7 @@ impl TestNode {
     async fn held() -> TestNode {
         let dir = tempfile::tempdir().unwrap();
         let mut config = config(&dir);
-        config.release = model::feature::Release::V0_6;
+        config.hold = crate::swarm::Hold::open(dir.path(), model::feature::Release::V0_6);
         let swarm = Swarm::open(config).await;
         TestNode { swarm, dir }
     }

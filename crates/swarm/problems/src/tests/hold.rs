@@ -34,7 +34,8 @@ fn a_hold_is_a_note_and_refusals_name_it() {
     assert_eq!(problems, "");
     assert!(notes.contains("held at version 0.6.0 by m1"), "{notes}");
     let refusal = store.refusal_by_managers("it");
-    let expected = "node m1 is held at version 0.6.0, which does not know it: remove hold-version";
+    let expected =
+        "node m1 is held at version 0.6.0, which does not know it: run 'starling swarm end-hold'";
     assert!(refusal.starts_with(expected), "{refusal}");
 }
 

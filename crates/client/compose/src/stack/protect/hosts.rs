@@ -9,7 +9,7 @@ use api_types::service::ServiceSpec;
 use api_types::standby::STANDBY_LABEL;
 use notation::mounts::{HOST_LABEL, SHARED_HOST};
 
-use super::standbys::{is_claimed, stops_for_snapshots};
+use super::standbys::{needs_claim, stops_for_snapshots};
 use super::volumes::is_single;
 use super::{Decision, Work, container, key_of, mounts};
 use crate::stack::{Stack, labelled};
@@ -65,7 +65,7 @@ fn has_own_rules(spec: &ServiceSpec) -> bool {
 fn members(stack: &Stack, ties: &[Tie]) -> Vec<bool> {
     let services = &stack.services;
     let volumes = Vec::from_iter(services.iter().map(|spec| {
-        let claimed = mounts(spec).iter().filter(|it| is_claimed(spec, it));
+        let claimed = mounts(spec).iter().filter(|it| needs_claim(spec, it));
         BTreeSet::from_iter(claimed.map(|it| &it.source))
     }));
     let is_pair = |tie: &&Tie| tie.services.iter().all(|at| is_single(&services[*at]));
@@ -105,7 +105,7 @@ pub(super) fn place(work: &mut Work<'_>, stack: &mut Stack) {
     match layout {
         Layout::Undecided if work.options.spread.is_some() => work.refusals.push(Warning {
             about,
-            message: "--spread=false needs Starling 0.7.0 on all nodes: upgrade them first, or remove hold-version from their settings".into(),
+            message: "--spread=false needs Starling 0.7.0 on all nodes: upgrade them first, or run 'starling swarm end-hold'".into(),
         }),
         Layout::Undecided if are_several && work.facts.swarm.keeps_together => {
             work.warnings.push(Warning {

@@ -48,6 +48,13 @@ impl Engine {
         isolation::plain::spawn_blocking(look).await.ok()?
     }
 
+    /// The volumes whose servers run another version, each with that version.
+    pub(crate) fn volumes_with_old_servers(&self) -> Vec<String> {
+        let statuses = lock(&self.0.volumes.servers.statuses);
+        let old = (statuses.iter()).filter(|(_, it)| it.version != env!("CARGO_PKG_VERSION"));
+        Vec::from_iter(old.map(|(name, it)| format!("{name} ({})", it.version)))
+    }
+
     /// A warning for each volume with a slow standby, or whose writers mostly wait for theirs.
     pub fn server_problems(&self) -> Vec<Problem> {
         let statuses = lock(&self.0.volumes.servers.statuses);
