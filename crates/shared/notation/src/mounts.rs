@@ -1,11 +1,18 @@
 //! What clients and managers must agree on about a service's mounts.
 
+mod claims;
+
+pub use claims::{CLAIM_LABEL, Storage, VolumeMount};
+
 /// A service's label that lists the targets of the mounts whose files are the same on all hosts, as with NFS.
 pub const SHARED_MOUNTS_LABEL: &str = "starling.mounts.shared";
 /// The same for the mounts whose files may be lost.
 pub const DISPOSABLE_MOUNTS_LABEL: &str = "starling.mounts.disposable";
 /// The label of each service of a protected stack, by which later deploys keep the option.
 pub const PROTECTED_LABEL: &str = "starling.stack.protect";
+/// The value of the label for standbys that `--protect` sets on close hosts. The database is unknown, and may not sync
+/// its commits.
+pub const PROTECTED_STANDBY: &str = "sync=write,failover=auto";
 /// The label that says where a service of a protected stack runs.
 pub const HOST_LABEL: &str = "starling.stack.host";
 /// Its value for the services that run on their stack's one host.
@@ -71,12 +78,18 @@ const SYSTEM_PATHS: [&str; 18] = [
 const REMOVABLE: &str = "/run/media";
 /// The file systems that several hosts mount at once.
 #[rustfmt::skip]
-pub const NETWORK_FILE_SYSTEMS: [&str; 10] = ["9p", "ceph", "cifs", "gfs2", "glusterfs", "lustre", "nfs", "nfs4", "ocfs2", "smb3"];
+const NETWORK_FILE_SYSTEMS: [&str; 10] = ["9p", "ceph", "cifs", "gfs2", "glusterfs", "lustre", "nfs", "nfs4", "ocfs2", "smb3"];
 
 /// The name of the config in whose labels `migrate` records what it has copied of a Compose project.
 pub fn migration_record(project: &str) -> String {
     // A config's name has at most 64 characters.
     format!("{project:.55}.migrated")
+}
+
+/// The value of the label for backups that `--protect` sets with this interval. Without `keep-within`, the next backup of
+/// the same hour would delete one that a user has just made by hand.
+pub fn protected_backups(every: &str) -> String {
+    format!("every={every},keep-within=24h,keep-hourly=24,keep-daily=14,keep-weekly=8")
 }
 
 /// Whether a path of a host may have files of its users: it is neither a socket nor the system's.

@@ -149,10 +149,15 @@ impl Store {
         spec: &ServiceSpec,
         survey: &Survey,
     ) -> BTreeMap<String, (String, String)> {
+        let mut filled = BTreeMap::new();
+        // Hosts of a global service differ on purpose.
+        if spec.mode.is_global() {
+            return filled;
+        }
         let declared = Declared::of(&spec.labels);
         let mut needed = Vec::from_iter(&spec.task.container.mounts);
         needed.retain(|mount| {
-            match declared.storage(mount, spec.mode.is_global()) {
+            match declared.storage(mount, false) {
                 Storage::Shared => mount.host_path().is_some(),
                 Storage::Host => mount.host_path().is_some() && mount.read_only,
                 // Only a writer gets a claim, which its readers then follow.
@@ -164,23 +169,24 @@ impl Store {
                 _ => false,
             }
         });
-        let mut filled = BTreeMap::new();
-        let answers = survey.hosts.iter().filter_map(|(id, answer)| {
-            let answer = answer
-                .as_ref()
-                .filter(|it| it.obstacle.is_empty() && it.doubt.is_empty());
-            Some((
-                self.node(id)?,
-                answer.filter(|_| !survey.for_image.contains(id))?,
-            ))
-        });
-        let mut answers = Vec::from_iter(answers.filter(|_| !needed.is_empty()));
+        if needed.is_empty() {
+            return filled;
+        }
+        let mut answers = Vec::new();
+        for (id, answer) in &survey.hosts {
+            if let (Some(node), Some(answer)) = (self.node(id), answer)
+                && answer.obstacle.is_empty()
+                && answer.doubt.is_empty()
+                && !survey.for_image.contains(id)
+            {
+                answers.push((node, answer));
+            }
+        }
         let has_task = |node: &Node| self.active_on(service, &node.id) > 0;
         if answers.iter().any(|(node, _)| has_task(node)) {
             answers.retain(|(node, _)| has_task(node));
         }
-        // Hosts of a global service differ on purpose.
-        for (node, answer) in answers.into_iter().filter(|_| !spec.mode.is_global()) {
+        for (node, answer) in answers {
             let empty = BTreeSet::from_iter(&answer.empty);
             for mount in needed.extract_if(.., |it| !empty.contains(&it.target)) {
                 let place = (mount.place().into(), node.hostname().into());

@@ -6,13 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::service::{Service, ServiceSpec};
 use api_types::standby::STANDBY_LABEL;
 use api_types::starling::VolumeClaim;
-use notation::mounts::{
-    DISPOSABLE_MOUNTS_LABEL, NETWORK_FILE_SYSTEMS, PROTECTED_LABEL, SHARED_MOUNTS_LABEL,
-};
+use notation::mounts::PROTECTED_LABEL;
 use notation::writers::{Program, WRITES_WITH_LABEL, lists};
 
 use super::Stack;
-use super::protect::Loss;
+use super::protect::{Loss, needs_claim};
 use crate::Error;
 use crate::Project;
 
@@ -32,16 +30,7 @@ fn written(spec: &ServiceSpec) -> BTreeMap<&String, bool> {
             .any(|own| it.source.contains(own));
         it.kind == "volume" && !it.read_only && !it.source.is_empty() && !is_own
     });
-    BTreeMap::from_iter(mounts.map(|mount| {
-        let options = mount.volume_options.clone().unwrap_or_default();
-        let driver = options.driver_config.unwrap_or_default().options;
-        let is_exempt = [SHARED_MOUNTS_LABEL, DISPOSABLE_MOUNTS_LABEL]
-            .iter()
-            .any(|key| lists(spec.labels.get(*key), &mount.target))
-            || (options.labels.get("starling.claim")).is_some_and(|it| it == "false")
-            || (driver.get("type")).is_some_and(|it| NETWORK_FILE_SYSTEMS.contains(&it.as_str()));
-        (&mount.source, protects && !is_exempt)
-    }))
+    BTreeMap::from_iter(mounts.map(|mount| (&mount.source, protects && needs_claim(spec, mount))))
 }
 
 /// The protected volumes that both write to, unless one has named the other.
@@ -75,13 +64,10 @@ pub(super) fn with_twins(stack: &Stack, spec: &ServiceSpec) -> ServiceSpec {
             && own.as_ref().zip(program(other)).is_some_and(is_like)
             && !shared(spec, other).is_empty()
     };
-    let has_volumes = !written(spec).is_empty();
-    for twin in stack
-        .services
-        .iter()
-        .filter(|_| has_volumes)
-        .filter(is_twin)
-    {
+    if written(spec).is_empty() {
+        return labelled;
+    }
+    for twin in stack.services.iter().filter(is_twin) {
         let list = labelled.labels.entry(WRITES_WITH_LABEL.into()).or_default();
         *list += if list.is_empty() { "" } else { "," };
         *list += &twin.name;

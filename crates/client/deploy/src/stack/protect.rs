@@ -290,7 +290,9 @@ pub(super) async fn apply(
             protect::ensure_none_is_left(project, stack, &swarm.volumes).map_err(invalid)?;
         }
         compose::stack::unprotected(project, &mut found);
-        found.extend(hint(stack, deployed).filter(|_| !is_declined));
+        if !is_declined {
+            found.extend(hint(stack, deployed));
+        }
     }
     project::warn(session, &found);
     report.decisions.extend(routes);

@@ -80,7 +80,10 @@ impl Run<'_> {
 
     fn secret_of_file(&mut self, object: &str, name: &str) -> Result<Option<Vec<u8>>> {
         // The name comes from another daemon, and must not lead out of the directory.
-        let Some(directory) = self.args.secrets.as_ref().filter(|_| !name.contains('/')) else {
+        if name.contains('/') {
+            return Ok(None);
+        }
+        let Some(directory) = &self.args.secrets else {
             return Ok(None);
         };
         let path = directory.join(name);

@@ -106,7 +106,10 @@ impl Run<'_> {
     async fn check_runtime(&mut self, migrant: &Migrant<'_>, spec: &ServiceSpec) -> Result<()> {
         let swarms = self.swarms;
         let special = runtimes::special(&swarms.source, migrant.docker);
-        let Some(container) = migrant.container().filter(|_| !special.is_empty()) else {
+        if special.is_empty() {
+            return Ok(());
+        }
+        let Some(container) = migrant.container() else {
             return Ok(());
         };
         let image = self.find_image(migrant, &container.image).await?;

@@ -29,7 +29,10 @@ impl Swarms {
         if named.len() > 1 {
             named.retain(|node| is_ready(node));
         }
-        named.first().copied().filter(|_| named.len() == 1)
+        match named[..] {
+            [only] => Some(only),
+            _ => None,
+        }
     }
 
     /// Whether both swarms run on this Docker node's host.

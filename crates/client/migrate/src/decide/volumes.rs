@@ -10,13 +10,12 @@ use api_types::events::Event;
 use api_types::mount::Mount;
 use api_types::swarm::Node;
 use api_types::volume::Volume;
+use notation::mounts::{CLAIM_LABEL, VolumeMount};
 use notation::template::service as template;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// The label with which a mount opts out of claims.
-const CLAIM_LABEL: &str = "starling.claim";
 /// The service of a claim that an import has created.
 const IMPORTED: &str = "(imported)";
 /// The length of the random name of an anonymous volume.
@@ -76,12 +75,12 @@ pub(crate) fn users<'a>(
                     mount.source
                 ));
             }
-            let opts_out = mount
-                .volume_options
-                .as_ref()
-                .is_some_and(|it| it.labels.get(CLAIM_LABEL).is_some_and(|it| it == "false"));
+            let volume = VolumeMount {
+                labels: mount.volume_options.as_ref().map(|it| &it.labels),
+                ..VolumeMount::default()
+            };
             let is_single = count.is_some_and(|it| it <= 1 || has(".Task.Slot"))
-                && !opts_out
+                && !volume.opts_out()
                 && !has(".Node.Hostname");
             // Slots and nodes without a task may have a volume too.
             let ran = tasks
@@ -89,9 +88,10 @@ pub(crate) fn users<'a>(
                 .map(|it| (it.slot.unsigned_abs(), it.node_id.as_str(), true));
             let slots = (1..=count.unwrap_or(1).max(1)).map(|slot| (slot, "", false));
             let nodes = source.nodes.iter().map(|it| (0, it.id.as_str(), false));
-            let others = slots
-                .filter(|_| !has(".Node.Hostname"))
-                .chain(nodes.filter(|_| has(".Node.Hostname")));
+            let others = match has(".Node.Hostname") {
+                true => Vec::from_iter(nodes),
+                false => Vec::from_iter(slots),
+            };
             let mut names = BTreeSet::new();
             for (slot, node, has_run) in ran.chain(others) {
                 let context = json!({
@@ -161,7 +161,9 @@ pub(crate) fn transfers<'a>(
             report.add(level, &format!("volume {name}"), text);
         };
         let is_share = |it: &(usize, &Volume)| it.1.driver == "local" && !is_on_disk(it.1);
-        if let Some(&(host, volume)) = copies.first().filter(|_| copies.iter().all(is_share)) {
+        if let Some(&(host, volume)) = copies.first()
+            && copies.iter().all(is_share)
+        {
             if users.is_empty() {
                 say(Level::Note, "its files are on a device or a server, and no service uses it, so it is not created".into());
                 continue;
@@ -294,11 +296,12 @@ pub(crate) fn is_anonymous(name: &str) -> bool {
 }
 
 pub(crate) fn is_on_disk(volume: &Volume) -> bool {
-    volume.driver == "local"
-        && !volume
-            .options
-            .as_ref()
-            .is_some_and(|it| it.contains_key("device"))
+    let described = VolumeMount {
+        driver: &volume.driver,
+        options: volume.options.as_ref(),
+        ..VolumeMount::default()
+    };
+    described.is_in_data_root()
 }
 
 fn note_anonymous(host: &DockerHost, volume: &Volume, report: &mut Report) {
@@ -334,8 +337,8 @@ fn home(
     for user in users.iter().filter(|it| !it.is_single) {
         let tasks = source.tasks_that_ran(user.service.docker);
         // Scaling to 0 removes the tasks that tell where it ran.
-        if let Some(node) =
-            unnamed.filter(|_| tasks.is_empty() || is_scaled_to_zero(user.service.docker))
+        if let Some(node) = unnamed
+            && (tasks.is_empty() || is_scaled_to_zero(user.service.docker))
         {
             return Err(unread(&node.id));
         }

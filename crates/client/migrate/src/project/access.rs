@@ -102,7 +102,10 @@ pub(super) fn unreadable(
         };
         let top = contents.members.get_key_value(&part).filter(is_closed);
         // A process of root reads keys for its workers.
-        let inside = || contents.below(&part).filter(|_| !has_root).find(is_closed);
+        let inside = || match has_root {
+            true => None,
+            false => contents.below(&part).find(is_closed),
+        };
         let Some((path, member)) = top.or_else(inside) else {
             continue;
         };

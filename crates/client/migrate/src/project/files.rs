@@ -126,9 +126,12 @@ pub(super) async fn read(old: &Old) -> Written {
     let mut files = Fetched::default();
     let loaded = loop {
         let loaded = compose::load(&options, &files);
-        let Some(path) = files.1.take().filter(|_| files.0.len() < MAX_FILES) else {
+        let Some(path) = files.1.take() else {
             break loaded;
         };
+        if files.0.len() >= MAX_FILES {
+            break loaded;
+        }
         let content = match is_within(&path, directory) {
             true => fetch(old, &origin, &relative(directory, &path)).await,
             false => None,

@@ -87,8 +87,8 @@ pub(super) fn restore(mut from: impl Read, holes: &Holes, to: &mut impl Write) -
         let value = |key: &[u8]| records.iter().find(|it| it.0 == key).map(|it| &it.1);
         let size = value(b"size").map_or(header.entry_size(), |it| number(it))?;
         let name = (value(b"path").cloned()).unwrap_or_else(|| header.path_bytes().into_owned());
-        let own = holes.get(&relative(&name));
-        let Some(own) = own.filter(|_| header.entry_type() == EntryType::Regular) else {
+        let (EntryType::Regular, Some(own)) = (header.entry_type(), holes.get(&relative(&name)))
+        else {
             write_records(&records, to)?;
             to.write_all(header.as_bytes())?;
             pass(&mut from, size + padding(size), to)?;

@@ -39,8 +39,10 @@ impl Run<'_> {
         let mut wanted = Vec::new();
         for (name, id) in used {
             let object = format!("image {name}");
-            let reference = Reference::parse(&name).ok();
-            let reference = reference.filter(|_| !name.starts_with("sha256:"));
+            let reference = match name.starts_with("sha256:") {
+                true => None,
+                false => Reference::parse(&name).ok(),
+            };
             let (Some(reference), Some(image)) = (reference, old.daemon.image(id).await?) else {
                 let text = "it is not copied, because it has no name or is gone: the deploy must pull or build it";
                 self.report.add(Level::Note, &object, text);

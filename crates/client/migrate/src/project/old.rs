@@ -104,7 +104,10 @@ impl Old {
                 is_check: args.check,
             }));
         }
-        let Some(others) = others.filter(|_| !is_manager) else {
+        if is_manager {
+            return Ok(None);
+        }
+        let Some(others) = others else {
             return Ok(None);
         };
         let others = match Vec::from_iter(others).join(", ") {

@@ -47,10 +47,11 @@ impl<'a> Run<'a> {
         let claim_of = |data: &Data| target.claims.iter().find(|it| it.volume == data.name);
         let mut fixed = BTreeMap::new();
         for data in data {
-            let (name, own) = (
-                &data.name,
-                self.own_node().filter(|_| self.is_in_place(data)),
-            );
+            let name = &data.name;
+            let own = match self.is_in_place(data) {
+                true => self.own_node(),
+                false => None,
+            };
             let mut node = own;
             if let Some(claim) = claim_of(data) {
                 node = target.nodes.iter().find(|it| it.id == claim.node_id);

@@ -61,7 +61,10 @@ impl Run<'_> {
             let constraints = spec.task_template.placement.iter();
             let follows_data = constraints.flat_map(|it| &it.constraints).count() == 0
                 && (spec.mode.replicated.as_ref()).is_some_and(|it| it.replicas.unwrap_or(1) <= 1);
-            let of_stack = steps.first().map(|it| it.1).filter(|_| follows_data);
+            let of_stack = match steps.first() {
+                Some(step) if follows_data => Some(step.1),
+                _ => None,
+            };
             let node = node_of_data(spec, steps).or(of_stack);
             let job = job(&self.old.project.name, jobs.len(), spec, node);
             if known.contains(&job.task_template) {

@@ -274,7 +274,7 @@ impl Run<'_> {
         // A port may have opened while the logs were read.
         let is_current = seen.update(self.session, name).await.is_ok();
         let may_return = is_current && seen.is_unreached() && !self.old.running().is_empty();
-        let Some(steps) = steps.filter(|_| may_return) else {
+        let (true, Some(steps)) = (may_return, steps) else {
             return Error::Failed(format!(
                 "{text}Stack {name} does not work yet. It stays as it is, and the project stays stopped on {host}. Correct the files, and run '{}'",
                 self.later_deploy()

@@ -102,9 +102,10 @@ impl Run<'_> {
             if lack.is_none() && old.hides_directories() {
                 lack = self.first_hidden(data, &contents).await?;
             }
-            let cut = contents.cut.as_deref().filter(|_| reading.is_complete);
             // A file that has shrunk ends the archive too, but only once.
-            if let Some(path) = cut.and_then(|it| str::from_utf8(it).ok())
+            if reading.is_complete
+                && let Some(cut) = &contents.cut
+                && let Ok(path) = str::from_utf8(cut)
                 && let Ok((alone, again)) = self.read(data, path).await
                 && alone.cut.is_some()
                 && again.is_complete
@@ -127,8 +128,9 @@ impl Run<'_> {
                     findings.fails(&target, &text);
                 }
             }
-            let sparse = contents.members.into_iter().filter(|it| is_sparse(&it.1));
-            let sparse = sparse.filter(|_| !old.is_exported(&data.origin));
+            let is_exported = old.is_exported(&data.origin);
+            let members = contents.members.into_iter();
+            let sparse = members.filter(|(_, member)| !is_exported && is_sparse(member));
             let seen = Seen {
                 reading,
                 sparse: sparse.map(|it| it.0).collect(),

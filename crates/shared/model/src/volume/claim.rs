@@ -13,17 +13,17 @@
 //! The result differs from that of 0.3.0 in one case: a name that needs more than 1,000,000 steps, 64 MiB of values, 16
 //! MiB of results or 100 levels refers to no claim.
 
-use crate::container::{Mount, MountKind};
+use crate::container::Mount;
 use crate::network::PublishMode;
 use crate::volume::moves::{Leftover, Move};
 use crate::{Labels, Mark, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceSpec, Task};
+use notation::mounts::VolumeMount;
 use notation::template::{Budget, Value, service};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;
 
-/// A label for volume mounts. With the value `false`, the mount neither creates nor follows a claim.
-pub const CLAIM_LABEL: &str = "starling.claim";
+pub use notation::mounts::CLAIM_LABEL;
 
 /// A claim in the replicated state. It outlives its service and its node; only an operator gives it up.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -206,7 +206,8 @@ fn local_volumes(mounts: &[Mount], owner: Owner<'_>, slot: u64) -> Vec<LocalVolu
     let mut positions: BTreeMap<String, usize> = BTreeMap::new();
     // A template's context copies the labels. So it is built only if a mount has a template, and once for all mounts.
     let [own, next] = [slot, slot + 1].map(|slot| LazyCell::new(move || context(owner, slot)));
-    for mount in mounts.iter().filter(|mount| slot > 0 && is_local(mount)) {
+    let takes_claims = |mount: &Mount| mount.volume().is_some_and(VolumeMount::takes_claims);
+    for mount in mounts.iter().filter(|it| slot > 0 && takes_claims(it)) {
         let Some(name) = expand(&mount.source, &own, &budget) else {
             continue;
         };
@@ -236,27 +237,8 @@ pub(crate) fn expand_sources(mounts: &mut [Mount], owner: Owner<'_>) {
 impl Mount {
     /// Whether it is a named volume that a claim can tie to a node, so its name has neither the node nor the task in it.
     pub fn is_claimable(&self) -> bool {
-        let is_per_task = [".Node.", ".Task.ID", ".Task.Name"].map(|it| self.source.contains(it));
-        let is_per_task = self.source.contains("{{") && is_per_task.contains(&true);
-        is_local(self) && !self.source.is_empty() && !is_per_task
+        self.volume().is_some_and(VolumeMount::is_claimable)
     }
-}
-
-/// Whether the mount's data is stored in the node's data root and the mount has not opted out of claims.
-fn is_local(mount: &Mount) -> bool {
-    let MountKind::Volume(options) = &mount.kind else {
-        return false;
-    };
-    options.as_ref().is_none_or(|options| {
-        let opted_out = options
-            .labels
-            .get(CLAIM_LABEL)
-            .is_some_and(|v| v == "false");
-        let on_disk = options.driver.as_ref().is_none_or(|driver| {
-            matches!(driver.name.as_str(), "" | "local") && !driver.options.contains_key("device")
-        });
-        on_disk && !opted_out
-    })
 }
 
 /// Expands a volume name. Returns `None` for an anonymous volume and for a name that depends on the node or the task
@@ -354,6 +336,7 @@ pub fn at_risk<'a>(services: impl Iterator<Item = &'a Service>) -> Vec<&'a str> 
 pub(crate) mod tests {
     use super::*;
     use crate::Driver;
+    use crate::container::MountKind;
     use crate::container::VolumeOptions;
     use std::sync::Arc;
 

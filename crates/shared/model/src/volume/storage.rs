@@ -2,26 +2,9 @@
 
 use crate::Labels;
 use crate::container::{Mount, MountKind};
-use crate::volume::claim::CLAIM_LABEL;
-use notation::mounts::{DIRECTORY_LABEL, NETWORK_FILE_SYSTEMS, has_user_files};
-pub use notation::mounts::{DISPOSABLE_MOUNTS_LABEL, SHARED_MOUNTS_LABEL};
+use notation::mounts::{DIRECTORY_LABEL, VolumeMount, has_user_files};
+pub use notation::mounts::{DISPOSABLE_MOUNTS_LABEL, SHARED_MOUNTS_LABEL, Storage};
 use std::collections::BTreeSet;
-
-/// Where a mount's files are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Storage {
-    /// The mount has no files worth keeping: it is a tmpfs, a socket, a path of the system, a cache, or labelled as
-    /// disposable.
-    Nothing,
-    /// In a volume that lasts as long as its task.
-    Anonymous,
-    /// In a named volume, which a claim can tie to its host.
-    Claimable,
-    /// On the task's host, where the swarm can neither copy them nor keep the task with them.
-    Host,
-    /// On all hosts.
-    Shared,
-}
 
 /// What the labels of a service say about its mounts.
 #[derive(Debug)]
@@ -53,39 +36,42 @@ impl<'a> Declared<'a> {
     /// Where the files of a mount of the service are.
     pub fn storage(&self, mount: &Mount, is_global: bool) -> Storage {
         let target = mount.target.trim_end_matches('/');
-        let is_cache = matches!(&mount.kind, MountKind::Volume(Some(options))
-            if options.labels.get(CLAIM_LABEL).is_some_and(|it| it == "false"));
-        let is_in_memory = matches!(mount.kind, MountKind::Tmpfs(_))
-            || matches!(mount.option("type"), "tmpfs" | "ramfs");
-        let is_per_task = [".Task.ID", ".Task.Name"].map(|it| mount.source.contains(it));
-        if is_cache || is_in_memory || self.disposable.contains(target) {
-            Storage::Nothing
-        } else if self.shared.contains(target) || mount.is_on_network() {
-            Storage::Shared
-        } else if let Some(path) = mount.host_path() {
-            let is_device = matches!(mount.kind, MountKind::Volume(_)) && !mount.is_bound_volume();
-            match is_device || has_user_files(path) {
-                true => Storage::Host,
-                false => Storage::Nothing,
-            }
-        } else if mount.source.is_empty() || is_per_task.contains(&true) {
-            Storage::Anonymous
-        } else if mount.is_claimable() && !is_global {
-            Storage::Claimable
-        } else {
-            Storage::Host
+        let volume = mount.volume();
+        let is_scratch = matches!(mount.kind, MountKind::Tmpfs(_))
+            || volume.is_some_and(VolumeMount::is_scratch);
+        if is_scratch || self.disposable.contains(target) {
+            return Storage::Nothing;
+        }
+        if self.shared.contains(target) {
+            return Storage::Shared;
+        }
+        match volume.map(VolumeMount::storage) {
+            Some(Storage::Claimable) if is_global => Storage::Host,
+            Some(storage) => storage,
+            None if has_user_files(&mount.source) => Storage::Host,
+            None => Storage::Nothing,
         }
     }
 }
 
 impl Mount {
+    /// `None` for a bind or a tmpfs.
+    pub(crate) fn volume(&self) -> Option<VolumeMount<'_>> {
+        let MountKind::Volume(options) = &self.kind else {
+            return None;
+        };
+        let driver = options.as_ref().and_then(|it| it.driver.as_ref());
+        Some(VolumeMount {
+            name: &self.source,
+            driver: driver.map_or("", |it| &it.name),
+            options: driver.map(|it| &it.options),
+            labels: options.as_ref().map(|it| &it.labels),
+        })
+    }
+
     /// An option of a volume's driver; empty without it.
     pub fn option(&self, name: &str) -> &str {
-        let MountKind::Volume(Some(options)) = &self.kind else {
-            return "";
-        };
-        let value = options.driver.as_ref().and_then(|it| it.options.get(name));
-        value.map_or("", String::as_str)
+        self.volume().map_or("", |volume| volume.option(name))
     }
 
     /// Whether it is a volume in the place of a project's directory.
@@ -95,20 +81,14 @@ impl Mount {
 
     /// Whether it is a volume whose options bind a path of the host.
     pub fn is_bound_volume(&self) -> bool {
-        let mut options = self.option("o").split(',').map(str::trim);
-        options.any(|it| it == "bind" || it == "rbind")
-    }
-
-    fn is_on_network(&self) -> bool {
-        NETWORK_FILE_SYSTEMS.contains(&self.option("type")) && !self.is_bound_volume()
+        self.volume().is_some_and(VolumeMount::is_bound)
     }
 
     /// The path that the host must have: the source of a bind, or the device of a volume.
     pub fn host_path(&self) -> Option<&str> {
         match self.kind {
             MountKind::Bind(_) => Some(&self.source),
-            _ if self.is_on_network() => None,
-            _ => Some(self.option("device")).filter(|it| it.starts_with('/')),
+            _ => self.volume()?.host_path(),
         }
     }
 
@@ -131,6 +111,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::Driver;
     use crate::container::VolumeOptions;
+    use crate::volume::claim::CLAIM_LABEL;
 
     fn mount(kind: MountKind, source: &str) -> Mount {
         Mount {
@@ -189,6 +170,7 @@ pub(crate) mod tests {
             (volume("db-{{.Task.Slot}}"), Claimable),
             (volume("db-{{.Node.ID}}"), Host),
             (volume("db-{{.Task.ID}}"), Anonymous),
+            (volume("db.Task.ID"), Claimable),
             (volume(""), Anonymous),
             (mount(MountKind::Volume(Some(cache)), "cache"), Nothing),
             (mount(MountKind::Tmpfs(None), ""), Nothing),

@@ -90,8 +90,7 @@ pub fn inquiries_of_plan(
         let old = old.filter_map(|it| it.old.node.as_ref()).take(MAX_EXAMPLES);
         let hosts = BTreeSet::from_iter(hosts.into_iter().take(MAX_ROUTINE_NODES).chain(old));
         // A deploy has just resolved the digest, and should not wait for its registry again.
-        let age =
-            Some(FRESH).filter(|_| is_move(write) || !spec.task.container.image.contains('@'));
+        let age = (is_move(write) || !spec.task.container.image.contains('@')).then_some(FRESH);
         pass.add(service, (spec, version), hosts, age);
     }
     pass.inquiries
@@ -129,7 +128,10 @@ pub fn check_plan(
     plan: &mut WritePlan,
 ) {
     let (mut warnings, placements) = (BTreeSet::new(), placements(after, write, plan));
-    let unmoved = before_move(before, after, placements.keys().filter(|_| is_move(write)));
+    let unmoved = match is_move(write) {
+        true => before_move(before, after, placements.keys()),
+        false => None,
+    };
     for ((id, version), hosts) in placements {
         let is_visible =
             |it: &&Arc<Service>| grant.role != UserRole::Deployer || grant.owns(&it.spec.labels);
@@ -165,12 +167,11 @@ pub fn check_plan(
         );
     }
     leaving.dedup_by(|a, b| a.service == b.service);
-    for task in leaving.into_iter().filter(|_| is_move(write)) {
-        warnings.extend(
-            before
-                .service(&task.service)
-                .and_then(|it| data_left(before, it, task)),
-        );
+    if is_move(write) {
+        for task in leaving {
+            let service = before.service(&task.service);
+            warnings.extend(service.and_then(|it| data_left(before, it, task)));
+        }
     }
     let shown = warnings.into_iter().take(MAX_WARNINGS);
     plan.notes

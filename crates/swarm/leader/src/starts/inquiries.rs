@@ -137,11 +137,11 @@ impl<'a> Pass<'a> {
         let registry_auth =
             access::registry_auth(service, &spec.task).filter(|it| !it.0.is_empty());
         let login = registry_auth.as_ref().map(|_| self.own.clone());
-        let holders = self
-            .managers
-            .iter()
-            .copied()
-            .filter(|_| spec.task.exact_image().is_some());
+        let holders = match spec.task.exact_image() {
+            Some(_) => &self.managers[..],
+            None => &[],
+        };
+        let holders = holders.iter().copied();
         let for_image = holders.chain(&login).filter(|id| !hosts.contains(id));
         let for_image = BTreeSet::from_iter(for_image.cloned());
         let question = Question {
@@ -230,7 +230,7 @@ pub fn inquiries(view: &Store, own: &NodeId, scope: &Scope) -> Vec<Inquiry> {
             }
             // A digest was in its registry when the service got it, and also comes from other nodes.
             let age = match is_routine {
-                true => Some(ROUTINE).filter(|_| !spec.task.container.image.contains('@')),
+                true => (!spec.task.container.image.contains('@')).then_some(ROUTINE),
                 false => Some(FRESH),
             };
             pass.add(service, (spec, version), hosts, age);

@@ -1,14 +1,13 @@
 //! The backups that a protected stack gets unless its file has labels for them, and what a deploy says about them.
 
 use api_types::volume_backup::stretch_reason;
+use notation::mounts::protected_backups;
 use notation::units::{format_duration, parse_duration};
 
 use super::{PROTECTED, Work};
 
 pub(super) const BACKUP_LABEL: &str = "starling.backup";
 pub(super) const AUTO: &str = "auto";
-/// Without `keep-within`, the next backup of the same hour would delete one that a user has just made by hand.
-const KEPT: &str = "keep-within=24h,keep-hourly=24,keep-daily=14,keep-weekly=8";
 /// The interval for volumes whose writes are not tracked, and the only one up to 0.6.0.
 const HOURLY: &str = "1h";
 const MINUTE: i64 = 60_000_000_000;
@@ -26,10 +25,6 @@ pub fn backup_interval(text: &str) -> Result<String, String> {
     }
 }
 
-fn with_interval(every: &str) -> String {
-    format!("every={every},{KEPT}")
-}
-
 fn interval<'a>(work: &'a Work<'_>, is_tracked: bool) -> &'a str {
     match &work.options.backup_every {
         Some(chosen) => chosen,
@@ -40,7 +35,7 @@ fn interval<'a>(work: &'a Work<'_>, is_tracked: bool) -> &'a str {
 
 /// The value of [`BACKUP_LABEL`].
 pub(super) fn label(work: &Work<'_>, is_tracked: bool) -> String {
-    with_interval(interval(work, is_tracked))
+    protected_backups(interval(work, is_tracked))
 }
 
 /// The lines of the summary.
@@ -48,15 +43,16 @@ pub(super) fn summary(work: &Work<'_>) -> Vec<String> {
     let (swarm, mut lines) = (&work.facts.swarm, Vec::new());
     let mut intervals = vec![interval(work, true), interval(work, false)];
     intervals.dedup();
-    intervals
-        .retain(|every| (work.report.decisions.iter()).any(|it| it.backup == with_interval(every)));
+    intervals.retain(|every| {
+        (work.report.decisions.iter()).any(|it| it.backup == protected_backups(every))
+    });
     let was_hourly = work
         .facts
         .deployed
         .iter()
         .map(|it| &it.spec.labels)
         .any(|it| {
-            it.contains_key(PROTECTED) && it.get(BACKUP_LABEL) == Some(&with_interval(HOURLY))
+            it.contains_key(PROTECTED) && it.get(BACKUP_LABEL) == Some(&protected_backups(HOURLY))
         });
     match intervals[..] {
         [] => {}

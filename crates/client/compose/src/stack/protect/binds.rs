@@ -82,7 +82,9 @@ pub(super) fn convert(work: &mut Work<'_>, stack: &mut Stack, checkout: &dyn Che
     work.warnings.extend(unasked);
     let outdated = &work.facts.swarm.outdated;
     let needs_new_nodes = !(roots.is_empty() && secrets.is_empty());
-    if let Some(spec) = (stack.services.first()).filter(|_| needs_new_nodes && !outdated.is_empty())
+    if needs_new_nodes
+        && !outdated.is_empty()
+        && let Some(spec) = stack.services.first()
     {
         let why =
             format!("node {outdated} is too old for the files of a project: upgrade it first");
@@ -248,7 +250,11 @@ impl Binds<'_, '_> {
             return Ok(Packed::default());
         }
         let is_uploaded = self.work.options.upload.contains(shown);
-        let root = self.root_of(place).filter(|_| !is_uploaded);
+        let root = if is_uploaded {
+            None
+        } else {
+            self.root_of(place)
+        };
         if !place.is_local() && !is_uploaded {
             let may_be_file = self.may_be_file(&mount, place);
             match root {

@@ -347,7 +347,9 @@ impl Source<'_> {
     /// The files at or below `start` that are not among `taken`, the shallowest first. What cannot be read counts as one.
     fn files_in(&self, start: &str, taken: &BTreeSet<String>, limit: usize) -> Vec<String> {
         let (mut found, mut open) = (Vec::new(), VecDeque::from([start.to_owned()]));
-        while let Some(path) = open.pop_front().filter(|_| found.len() < limit) {
+        while found.len() < limit
+            && let Some(path) = open.pop_front()
+        {
             let name = path.rsplit('/').next().unwrap_or_default();
             if taken.contains(&path) || name == ".git" || PLACEHOLDERS.contains(&name) {
                 continue;
@@ -381,5 +383,5 @@ fn copy_of(template: &str) -> Option<String> {
     let mut parts = Vec::from_iter(name.split('.'));
     let word = (parts.iter().skip(1)).position(|it| TEMPLATE_WORDS.contains(it))?;
     parts.remove(word + 1);
-    Some(inside(directory, &parts.join("."))).filter(|_| parts != [""])
+    (parts != [""]).then(|| inside(directory, &parts.join(".")))
 }

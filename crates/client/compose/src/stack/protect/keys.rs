@@ -78,7 +78,7 @@ fn keep_mode(work: &Work<'_>, spec: &mut ServiceSpec) {
     let ends = policy.as_ref().is_none_or(|it| it.condition != "any");
     let count = Some(service.replicas());
     if old.replicated.is_some() && spec.mode.replicated_job.is_some() {
-        if let Some(policy) = policy.as_mut().filter(|_| !ends) {
+        if !ends && let Some(policy) = policy {
             // As in a job.
             policy.condition = "on-failure".into();
         }

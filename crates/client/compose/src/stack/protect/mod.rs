@@ -32,6 +32,7 @@ pub use losses::{Loss, Running, keep_secrets, load};
 pub use names::{anonymous_volume, directory_volume};
 pub use options::{Mode, Options, PROTECTED, spellings};
 pub use record::completed;
+pub(super) use standbys::needs_claim;
 pub use traefik_routes::{replace_traefik_networks, traefik_routes};
 pub use volumes::{ensure_none_is_dropped, ensure_none_is_left};
 

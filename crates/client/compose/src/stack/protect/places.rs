@@ -27,7 +27,10 @@ impl BindSource {
 
     /// The path from `outer` to this one, which is empty if they are the same.
     pub(super) fn below(&self, outer: &BindSource) -> Option<&str> {
-        below(&self.path, &outer.path).filter(|_| self.is_local() == outer.is_local())
+        if self.is_local() != outer.is_local() {
+            return None;
+        }
+        below(&self.path, &outer.path)
     }
 
     /// This place, and those around it up to the directory that it is relative to.

@@ -30,7 +30,10 @@ pub(super) fn keep_private(work: &mut Work<'_>, spec: &mut ServiceSpec) {
         )
     });
     let ports = &mut spec.endpoint_spec.get_or_insert_default().ports;
-    let Some((key, _, network)) = gateway.filter(|_| !ports.is_empty()) else {
+    if ports.is_empty() {
+        return;
+    }
+    let Some((key, _, network)) = gateway else {
         return;
     };
     if let Some(why) = why_unpublished(key, network) {

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use api_types::mount::Mount;
 use api_types::service::ServiceSpec;
 use api_types::standby::STANDBY_LABEL;
-use notation::mounts::{DISPOSABLE_MOUNTS_LABEL, NETWORK_FILE_SYSTEMS, SHARED_MOUNTS_LABEL};
+use notation::mounts::{
+    DISPOSABLE_MOUNTS_LABEL, PROTECTED_STANDBY as SYNC, SHARED_MOUNTS_LABEL, Storage, VolumeMount,
+};
 
 use super::backups::{self, BACKUP_LABEL};
 use super::hosts::shares_host;
@@ -15,10 +17,7 @@ use crate::stack::Stack;
 
 const SNAPSHOT_LABEL: &str = "starling.snapshot";
 const BEFORE_LABEL: &str = "starling.snapshot.before";
-const CLAIM_LABEL: &str = "starling.claim";
 
-/// The database is unknown, and may not sync its commits.
-const SYNC: &str = "sync=write,failover=auto";
 const ROUNDS: &str = "every=1m,failover=auto";
 
 const REDIS_IMAGES: [&str; 5] = [
@@ -36,38 +35,45 @@ const CLOSE: i64 = DISTANT / 2;
 /// The hosts that keep a majority of managers when one is lost.
 const ENOUGH_HOSTS: u64 = 3;
 
-/// Whether a mount has a volume that needs a claim.
-pub(super) fn is_claimed(spec: &ServiceSpec, mount: &Mount) -> bool {
-    let options = mount.volume_options.clone().unwrap_or_default();
-    let driver = options.driver_config.unwrap_or_default().options;
-    let kind = driver.get("type").map_or("", String::as_str);
-    let is_declared =
-        [SHARED_MOUNTS_LABEL, DISPOSABLE_MOUNTS_LABEL].map(|key| is_listed(spec, key, mount));
-    let is_per_task = [".Task.ID", ".Task.Name"].map(|it| mount.source.contains(it));
-    !(mount.kind != "volume"
-        || mount.source.is_empty()
-        || is_declared.contains(&true)
-        || is_per_task.contains(&true)
-        || options
-            .labels
-            .get(CLAIM_LABEL)
-            .is_some_and(|it| it == "false")
-        || matches!(kind, "tmpfs" | "ramfs")
-        || NETWORK_FILE_SYSTEMS.contains(&kind))
+fn volume_of(mount: &Mount) -> VolumeMount<'_> {
+    let options = mount.volume_options.as_ref();
+    let driver = options.and_then(|it| it.driver_config.as_ref());
+    VolumeMount {
+        name: &mount.source,
+        driver: driver.map_or("", |it| &it.name),
+        options: driver.map(|it| &it.options),
+        labels: options.map(|it| &it.labels),
+    }
 }
 
-/// Whether it also can have one. Refuses a volume whose data would stay on its host.
+/// Whether a mount has a volume whose data a task would miss on another host.
+pub(in crate::stack) fn needs_claim(spec: &ServiceSpec, mount: &Mount) -> bool {
+    mount.kind == "volume"
+        && !is_listed(spec, SHARED_MOUNTS_LABEL, mount)
+        && !is_listed(spec, DISPOSABLE_MOUNTS_LABEL, mount)
+        && matches!(
+            volume_of(mount).storage(),
+            Storage::Claimable | Storage::Host
+        )
+}
+
+/// Whether it also can have a claim. Refuses a volume whose data would stay on its host.
 fn is_claimable(work: &mut Work<'_>, spec: &ServiceSpec, mount: &Mount) -> bool {
-    if !is_claimed(spec, mount) {
+    if !needs_claim(spec, mount) {
         return false;
     }
-    let mut drivers = mount.volume_options.iter().flat_map(|it| &it.driver_config);
+    let volume = volume_of(mount);
     let is_shared = !mount.source.contains(".Task.Slot");
-    let (why, cure) = if drivers.any(|it| it.options.contains_key("device")) {
+    let (why, cure) = if !volume.option("device").is_empty() {
         ("has a device of its host", "remove its driver_opts")
+    } else if !volume.is_in_data_root() {
+        (
+            "is not in the data root",
+            "remove its driver and driver_opts",
+        )
     } else if spec.mode.global.is_some() || spec.mode.global_job.is_some() {
         ("is another one on each host", "remove `mode: global`")
-    } else if mount.source.contains(".Node.") {
+    } else if !volume.is_claimable() {
         (
             "is another one on each host",
             "remove the node from its name",
@@ -112,26 +118,18 @@ struct Uses {
     writes: bool,
 }
 
+/// What protects the volumes of a group of services.
+struct Protection {
+    /// The value of the label for standbys. A group that stops for its snapshots has none.
+    standby: Option<String>,
+    /// The value of the label for backups.
+    backup: String,
+    has_own_labels: bool,
+}
+
 pub(super) fn label(work: &mut Work<'_>, stack: &mut Stack) {
-    // A volume that services only read has a claim if it was imported.
-    let mut written = BTreeSet::from_iter(work.facts.swarm.volumes.iter().cloned());
-    let mut uses = Vec::new();
-    for spec in &stack.services {
-        let mut own = Uses::default();
-        for mount in mounts(spec)
-            .iter()
-            .filter(|it| is_claimable(work, spec, it))
-        {
-            own.all.insert(mount.source.clone());
-            own.writes |= !mount.read_only;
-            written.extend((!mount.read_only).then(|| mount.source.clone()));
-        }
-        uses.push(own);
-    }
-    for own in &mut uses {
-        own.all.retain(|volume| written.contains(volume));
-    }
-    let Some(first) = uses.iter().position(|it| !it.all.is_empty()) else {
+    let uses = uses_of(work, stack);
+    let Some(first) = uses.iter().position(|own| !own.all.is_empty()) else {
         return;
     };
     if !work.facts.swarm.has_claims {
@@ -142,47 +140,85 @@ pub(super) fn label(work: &mut Work<'_>, stack: &mut Stack) {
         let text = "The stack is disposable, so its volumes get no standbys or backups.";
         return work.report.summary.push(text.into());
     }
-    let (standby, in_file) = (choose(work), stack.services.clone());
-    for (spec, own) in stack.services.iter_mut().zip(&uses) {
-        // The strictest label of a group counts, so a default would override the file's.
-        let group = group_of(own, &uses);
-        let of_group = |key: &str| {
-            group
-                .iter()
-                .find_map(|index| in_file[*index].labels.get(key))
-        };
-        let stops = of_group(SNAPSHOT_LABEL).is_some_and(|it| it.contains("mode=stop"));
-        let standby = of_group(STANDBY_LABEL)
-            .map(String::as_str)
-            .or((!stops).then_some(standby));
+    let standby = choose(work);
+    // All are chosen before any is labelled, so that only the file's labels count.
+    let protections = Vec::from_iter(uses.iter().map(|own| {
+        let group = group_of(own, &uses).into_iter();
+        let group = Vec::from_iter(group.map(|index| &stack.services[index]));
+        Protection::choose(work, &group, standby)
+    }));
+    for ((spec, own), protection) in stack.services.iter_mut().zip(&uses).zip(protections) {
+        protection.label(spec, own, &uses);
+        protection.report(work, spec, own, &uses);
+    }
+    summarize(work, standby);
+}
+
+/// For each service, the volumes that have or get a claim.
+fn uses_of(work: &mut Work<'_>, stack: &Stack) -> Vec<Uses> {
+    // A volume that services only read has a claim if it was imported.
+    let mut written = BTreeSet::from_iter(work.facts.swarm.volumes.iter().cloned());
+    let mut uses = Vec::new();
+    for spec in &stack.services {
+        let mut own = Uses::default();
+        for mount in mounts(spec) {
+            if !is_claimable(work, spec, mount) {
+                continue;
+            }
+            own.all.insert(mount.source.clone());
+            if !mount.read_only {
+                own.writes = true;
+                written.insert(mount.source.clone());
+            }
+        }
+        uses.push(own);
+    }
+    for own in &mut uses {
+        own.all.retain(|volume| written.contains(volume));
+    }
+    uses
+}
+
+impl Protection {
+    /// The strictest label of a group counts, so a default would override the file's.
+    fn choose(work: &Work<'_>, group: &[&ServiceSpec], default: &str) -> Protection {
+        let in_file = |key: &str| group.iter().find_map(|spec| spec.labels.get(key)).cloned();
+        let stops = in_file(SNAPSHOT_LABEL).is_some_and(|text| text.contains("mode=stop"));
+        let standby = in_file(STANDBY_LABEL).or((!stops).then(|| default.into()));
         // A command before each snapshot is too much for each minute.
-        let is_tracked =
-            standby.is_some_and(|it| it.contains("sync=")) && of_group(BEFORE_LABEL).is_none();
-        let backup =
-            &*of_group(BACKUP_LABEL).map_or_else(|| backups::label(work, is_tracked), Clone::clone);
+        let is_tracked = is_sync(standby.as_deref()) && in_file(BEFORE_LABEL).is_none();
+        Protection {
+            standby,
+            backup: in_file(BACKUP_LABEL).unwrap_or_else(|| backups::label(work, is_tracked)),
+            has_own_labels: group.iter().any(|spec| has_own_labels(spec)),
+        }
+    }
+
+    fn label(&self, spec: &mut ServiceSpec, own: &Uses, uses: &[Uses]) {
         // A reader follows one writer's volumes by itself. Its label would join those of several, which only
         // the stack's one host should do.
-        let follows =
-            !shares_host(spec) && (uses.iter()).any(|it| it.writes && own.all.is_subset(&it.all));
-        if let Some(text) = standby.filter(|_| own.writes || !(follows || own.all.is_empty())) {
-            spec.labels
-                .entry(STANDBY_LABEL.into())
-                .or_insert(text.into());
-        }
-        if own.writes
-            && standby.is_some_and(|it| it.contains("sync="))
-            && answers_before_writing(spec)
+        let follows = !shares_host(spec)
+            && (uses.iter()).any(|other| other.writes && own.all.is_subset(&other.all));
+        if let Some(standby) = &self.standby
+            && (own.writes || !(follows || own.all.is_empty()))
         {
+            let entry = spec.labels.entry(STANDBY_LABEL.into());
+            entry.or_insert(standby.clone());
+        }
+        if own.writes {
+            let entry = spec.labels.entry(BACKUP_LABEL.into());
+            entry.or_insert(self.backup.clone());
+        }
+    }
+
+    /// Adds the rows of a service's volumes, and its warnings.
+    fn report(&self, work: &mut Work<'_>, spec: &ServiceSpec, own: &Uses, uses: &[Uses]) {
+        if own.writes && is_sync(self.standby.as_deref()) && answers_before_writing(spec) {
             let why = "Redis answers before it writes, so a lost host can lose answered writes: unless its settings have them, add `--appendonly yes --appendfsync always`";
             work.warn(spec, "command", why.into());
         }
-        if own.writes {
-            spec.labels
-                .entry(BACKUP_LABEL.into())
-                .or_insert(backup.into());
-        }
+        let prefix = format!("{}_", work.project.name);
         for volume in &own.all {
-            let prefix = format!("{}_", stack.name);
             let row = Decision {
                 source: volume.strip_prefix(&prefix).unwrap_or(volume).into(),
                 kind: "volume",
@@ -191,29 +227,33 @@ pub(super) fn label(work: &mut Work<'_>, stack: &mut Stack) {
                 ..Decision::default()
             };
             let row = work.decide(spec, row);
-            row.standby = standby.unwrap_or_default().into();
-            let note = ", without backups, because no service writes to it";
-            if uses.iter().any(|it| it.writes && it.all.contains(volume)) {
-                row.backup = backup.into();
-            } else if !row.detail.contains(note) {
-                row.detail += note;
+            row.standby = self.standby.clone().unwrap_or_default();
+            if (uses.iter()).any(|other| other.writes && other.all.contains(volume)) {
+                row.backup = self.backup.clone();
+            } else {
+                note(row, ", without backups, because no service writes to it");
             }
-            if in_file
-                .iter()
-                .enumerate()
-                .any(|(index, it)| group.contains(&index) && has_own_labels(it))
-            {
-                let note = ", with the file's labels";
-                row.detail += if row.detail.contains(note) { "" } else { note };
+            if self.has_own_labels {
+                note(row, ", with the file's labels");
             }
         }
         let replicas = spec.mode.replicated.as_ref().and_then(|it| it.replicas);
-        if replicas > Some(1) && own.all.iter().any(|it| !it.contains(".Task.Slot")) {
+        if replicas > Some(1) && own.all.iter().any(|name| !name.contains(".Task.Slot")) {
             let why = "they share a volume, so all run on its host, and fail over together";
             work.warn(spec, "deploy.replicas", why.into());
         }
     }
-    summarize(work, standby);
+}
+
+fn is_sync(standby: Option<&str>) -> bool {
+    standby.is_some_and(|text| text.contains("sync="))
+}
+
+/// Several services may mount the volume of one row.
+fn note(row: &mut Decision, text: &str) {
+    if !row.detail.contains(text) {
+        row.detail += text;
+    }
 }
 
 /// Whether the service is Redis or one of its forks, without the settings that make it write each change before its answer.
@@ -273,7 +313,7 @@ fn choose(work: &Work<'_>) -> &'static str {
     let had = |text: &str| {
         protected
             .iter()
-            .any(|it| it.get(STANDBY_LABEL).is_some_and(|it| it == text))
+            .any(|labels| labels.get(STANDBY_LABEL).is_some_and(|value| value == text))
     };
     let round_trip = work.facts.swarm.round_trip;
     match work.options.mode {

@@ -83,13 +83,18 @@ fn default_port(service: &crate::Service, name: &str, facts: &Facts) -> Option<u
     let earlier = BTreeSet::from_iter(ports);
     let exposed = declared.iter().chain(&service.expose).filter_map(|it| {
         let (ports, protocol) = it.split_once('/').unwrap_or((it, "tcp"));
-        let first = ports.split('-').next().filter(|_| protocol == "tcp");
-        first?.parse().ok()
+        if protocol != "tcp" {
+            return None;
+        }
+        ports.split('-').next()?.parse().ok()
     });
     let published = service.ports.iter().filter(|it| it.protocol == "tcp");
     let lowest = exposed.chain(published.map(|it| it.target)).min();
     // Of several, one may be meant only for the clients that another route admits.
-    let only = earlier.first().copied().filter(|_| earlier.len() == 1);
+    let only = match earlier.len() {
+        1 => earlier.first().copied(),
+        _ => None,
+    };
     match facts.images.contains_key(name) || earlier.is_empty() {
         true => lowest.or(only),
         false => only,

@@ -208,7 +208,7 @@ impl Swarm {
 
     /// `services` and `flags` are as in a file and on the command line. Returns the refusals.
     pub(super) fn deploy(&mut self, services: &str, flags: &str) -> Result<(), String> {
-        let volumes = "{named: {}, other: {}, memory: {driver_opts: {type: tmpfs, device: tmpfs}}, outer: {external: true}, bound: {driver_opts: {type: none, o: bind, device: /srv}}}";
+        let volumes = "{named: {}, other: {}, memory: {driver_opts: {type: tmpfs, device: tmpfs}}, outer: {external: true}, bound: {driver_opts: {type: none, o: bind, device: /srv}}, mislabelled: {driver_opts: {type: nfs, o: bind, device: /srv}}, share: {driver_opts: {type: nfs, device: ':/srv'}}, logs: {driver_opts: {o: bind, device: /var/log}}, plugin: {driver: rexray}}";
         let secrets = match services.contains("[word]") {
             true => "{word: {environment: WORD}}",
             false => "{token: {file: ./token}}",

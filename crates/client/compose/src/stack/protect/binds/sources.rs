@@ -162,13 +162,13 @@ impl<'a, 'w> Binds<'a, 'w> {
     ) -> Option<RecordedUpload> {
         let (mut files, mut renamed) = (BTreeMap::new(), None);
         for old in &self.work.before.uploads {
+            if self.sources.contains(&old.source) {
+                continue;
+            }
             let own = self
                 .archives()
                 .filter(|it| it.spec.name == spec.name && *it.secret == old.secret);
-            let targets = Vec::from_iter(
-                own.filter(|_| !self.sources.contains(&old.source))
-                    .map(|it| it.target),
-            );
+            let targets = Vec::from_iter(own.map(|it| it.target));
             if targets.is_empty() {
                 continue;
             }

@@ -199,7 +199,8 @@ impl Binds<'_, '_> {
             self.work.warn(spec, "volumes", why);
         }
         // `--empty` has ended an upload of all of it.
-        let earlier = earlier.filter(|_| !is_decided || self.exists(root));
+        let has_ended = is_decided && !self.exists(root);
+        let earlier = if has_ended { None } else { earlier };
         let packed = self.pack(place, &source, earlier, found, None)?;
         let detail = format!(", read-only over the volume{}", omitted(&source));
         self.refer(spec, bind, place, &packed, &detail);
@@ -247,7 +248,8 @@ impl Binds<'_, '_> {
             found.entries.push(directory("", 0o755));
         }
         let is_gone = kind.is_none() && !self.was_absent(spec, place);
-        let earlier = earlier.filter(|_| kind.is_some() || !self.may_be_empty(place));
+        let is_emptied = kind.is_none() && self.may_be_empty(place);
+        let earlier = if is_emptied { None } else { earlier };
         let packed = self.pack(place, &source, earlier, found, Some((outside, is_gone)))?;
         let was = self.work.deployed_mount(spec, &bind.target);
         let mut detail = format!(", read-only{}", was.map(volumes::was).unwrap_or_default());
@@ -281,8 +283,10 @@ impl Binds<'_, '_> {
         let (is_whole, (outside, is_gone)) = (whole.is_some(), whole.unwrap_or_default());
         let mut lacks = lacking(source, before.as_ref(), &found, is_gone)?;
         let names_it = |path: &String| self.work.options.keep.contains(&inside(&place.shown, path));
-        let stored = before.as_ref().filter(|it| !it.secret.is_empty());
-        let stored = stored.filter(|_| names_it(&String::new()) || lacks.keys().any(names_it));
+        let is_asked = names_it(&String::new()) || lacks.keys().any(names_it);
+        let stored = before
+            .as_ref()
+            .filter(|it| is_asked && !it.secret.is_empty());
         let is_unlisted = |it: &RecordedUpload| {
             it.is_partial
                 && (source.tracked.is_none()
@@ -352,7 +356,9 @@ impl Binds<'_, '_> {
                     .map(content)
                     .eq(after.files.iter().map(content))
         };
-        if let Some(stored) = stored.filter(|_| version.is_some()) {
+        if let Some(stored) = stored
+            && version.is_some()
+        {
             (after.files, after.is_partial, after.is_merged) =
                 (stored.files.clone(), stored.is_partial, stored.is_merged);
             after.unlisted = stored.unlisted;
@@ -392,7 +398,10 @@ impl Binds<'_, '_> {
                 return Err(files::too_large());
             }
             let mut labels = labelled(self.work.project, BTreeMap::new());
-            if let Some(stored) = stored.filter(|_| version.is_none() && !kept.is_empty()) {
+            if let Some(stored) = stored
+                && version.is_none()
+                && !kept.is_empty()
+            {
                 let list = [&stored.secret]
                     .into_iter()
                     .chain(kept.iter().map(|it| &it.path));

@@ -161,8 +161,10 @@ impl<'a> Sides<'a> {
         after.extend(inherited(work, stack, &before, &after));
         let running = before.len();
         // Without a record, `migrate` or a removed stack may have left any volume. Of a running one, only directories count.
-        let own = facts.swarm.data.as_ref().map(|it| &it.own);
-        let own = own.filter(|_| facts.deployed.is_empty());
+        let own = match &facts.swarm.data {
+            Some(data) if facts.deployed.is_empty() => Some(&data.own),
+            _ => None,
+        };
         let is_directory = |it: &&String| it.starts_with(&names::directory_prefix(&stack.name));
         let left = (facts.swarm.volumes.iter().filter(is_directory))
             .chain(own.into_iter().flatten())

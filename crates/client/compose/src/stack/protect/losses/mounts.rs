@@ -37,9 +37,11 @@ impl Part {
 
     /// The path from this part to one that it contains.
     pub(super) fn way_to(&self, inner: &Part) -> Option<String> {
+        if self.store != inner.store {
+            return None;
+        }
         let [inner_path, path] = [inner, self].map(|it| format!("/{}", it.path));
-        let way = below(&inner_path, &path).filter(|_| self.store == inner.store);
-        way.map(str::to_owned)
+        below(&inner_path, &path).map(str::to_owned)
     }
 
     pub(super) fn child(&self, path: &str) -> Part {

@@ -168,10 +168,10 @@ pub(super) fn of_files(
 ) -> Option<Loss> {
     let (project, before) = (work.project, &work.before.files);
     let git = checkout.repository().ok().flatten();
-    let directory = match git.filter(|_| ![&after.directory, ""].contains(&&*work.before.directory))
-    {
-        Some(git) => join(&git.root, &work.before.directory),
-        None => project.directory.clone(),
+    let has_moved = ![&after.directory, ""].contains(&&*work.before.directory);
+    let directory = match git {
+        Some(git) if has_moved => join(&git.root, &work.before.directory),
+        _ => project.directory.clone(),
     };
     let whole = |file: &RecordedFile| match file.path.as_str() {
         "-" => "-".into(),

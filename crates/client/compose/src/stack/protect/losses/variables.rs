@@ -64,11 +64,9 @@ fn asked<'a>(
     };
     let in_files = env_files.iter().filter(|(file, used)| {
         let lacks_it = |key: &String| {
-            let service = project
-                .services
-                .get(key)
-                .filter(|_| is_own(key) || (is_renamed && !is_deployed(key)));
-            service.is_some_and(|it| !it.environment.contains_key(name))
+            let service = project.services.get(key);
+            (is_own(key) || (is_renamed && !is_deployed(key)))
+                && service.is_some_and(|it| !it.environment.contains_key(name))
         };
         match *file == path {
             true => variable.is_env_file || used.is_missing,
@@ -82,15 +80,17 @@ fn asked<'a>(
         value: used.values.get(name),
         source: file,
     });
-    let used = use_of(project, name).filter(|_| has_left || !variable.is_env_file);
+    let used = match has_left || !variable.is_env_file {
+        true => use_of(project, name),
+        false => None,
+    };
     let in_text = used.map(|it| Asked {
         env_file: "",
         value: it.value.as_ref(),
-        source: it
-            .sources
-            .get(path)
-            .filter(|_| it.is_ambiguous)
-            .unwrap_or(&it.source),
+        source: match it.sources.get(path) {
+            Some(source) if it.is_ambiguous => source,
+            _ => &it.source,
+        },
     });
     in_text.into_iter().chain(in_files).collect()
 }
@@ -166,9 +166,10 @@ impl Search<'_> {
             self.checkout.stat(path, true) == Ok(None) && was_deleted(self.checkout, path, TRACKED)
         };
         let is_overtaken = || {
-            let now = &use_of(project, &variable.name)
-                .filter(|_| !variable.is_env_file)?
-                .source;
+            if variable.is_env_file {
+                return None;
+            }
+            let now = &use_of(project, &variable.name)?.source;
             let was = |path: &String| {
                 before
                     .iter()
@@ -232,12 +233,12 @@ impl Search<'_> {
                 continue;
             }
             for place in asked(project, running, variable, &path) {
-                let instead = self.instead(variable, earlier.as_ref(), &place);
-                let Some(instead) =
-                    instead.filter(|_| !self.is_needless(variable, &place, earlier.is_some()))
-                else {
+                let Some(instead) = self.instead(variable, earlier.as_ref(), &place) else {
                     continue;
                 };
+                if self.is_needless(variable, &place, earlier.is_some()) {
+                    continue;
+                }
                 // What the file itself sets may come from a commit, which a pipeline's standing option must not hide.
                 let is_around =
                     |it: &String| !it.is_empty() && instead != *file && below(file, it).is_some();
