@@ -8,6 +8,23 @@
 //! A volume's record is stored next to its content, so it survives the loss of the containers' records. Its users are
 //! derived from those records. An anonymous volume (requested without a name, or by the image) is removed with its
 //! container. Named volumes stay until they are removed explicitly.
+//!
+//! Begin with [`store`]. [`model::volume`] has the swarm's side, which decides when a volume is copied.
+//!
+//! | Job | Module | What it has |
+//! |---|---|---|
+//! | Keeping | [`store`] | The volumes and their users, their servers, and each step that retires or replaces one |
+//! | | [`mark`], [`copies`] | Which claim a volume belongs to, and which copies it continues |
+//! | | [`lease`] | The deadline for writing to a volume that another host may take over |
+//! | Mounting | [`device`], [`subpath`], [`image`] | A driver's file system, a part of a volume, and an image as a mount |
+//! | | [`copy`], [`mount_points`] | The image's files for an empty volume, and the files on which uploads are mounted |
+//! | Copying | [`mirror`] | The passes over a changing tree, its listings and its hashes, for the three below |
+//! | | [`snapshot`] | A copy at one point in time on this host, for an export, a backup or a round |
+//! | | [`standby`] | Copies of other hosts' volumes, by rounds or synchronously; moves and takeovers |
+//! | | [`older`] | Moves to and from hosts of 0.3.0 and 0.4.0 |
+//!
+//! `store` uses `mark`, `subpath` and `standby`, and those three also use it: for the mode of its files, to clear a
+//! directory, and for the states of a volume that leaves.
 
 mod copies;
 pub(crate) mod copy;
