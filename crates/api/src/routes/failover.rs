@@ -10,6 +10,7 @@ use http::{Response, StatusCode};
 use model::control::{ControlError, Found, Query, Write};
 use model::volume::standby::{Member, STANDBY_LABEL};
 use model::{Claim, NodeId};
+use notation::mounts::PROTECTED_STANDBY;
 use notation::units::human_duration;
 use std::time::Duration;
 
@@ -75,7 +76,7 @@ fn choose<'a>(
     let volume = &claim.volume;
     let Some(standbys) = claim.standbys.as_ref().filter(|it| !it.members.is_empty()) else {
         return Err(format!(
-            "volume {volume} has no standby: it needs the label {STANDBY_LABEL} on its service, and a second node that can run it"
+            "volume {volume} has no standby: it needs a second node that can run its service, and 'starling stack deploy --protect' or the service's label {STANDBY_LABEL}={PROTECTED_STANDBY}"
         ));
     };
     if !standbys.members.iter().any(is_wanted) {

@@ -32,7 +32,7 @@ A host without a swarm has only volumes to save, and takes 'set', 'show', 'passp
 'starling volume backup' lists and restores volumes, and 'starling swarm restore' the whole swarm.";
 
 const SET_HELP: &str = "\
-The swarm's state is saved now, regularly, and after each deploy. A volume is saved if its service has the label starling.backup.
+The swarm's state is saved now, regularly, and after each deploy. A volume is saved if its stack has --protect, or its service the label starling.backup.
 Keep the passphrase elsewhere: after the loss of all hosts, nothing else opens the backups. A swarm needs 16 characters or more.
 The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from --s3-credentials-file.
 

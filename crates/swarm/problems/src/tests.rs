@@ -94,15 +94,22 @@ fn said(store: &Store, after: Duration) -> [String; 2] {
 }
 
 #[test]
-fn a_volume_that_waits_for_a_standby_is_not_told_to_replace_its_label() {
+fn an_unprotected_volume_is_told_what_protect_gives_but_not_to_replace_its_label() {
     let remedy = |store: &Store| {
         let mut all = list(store, &Facts::default(), HOUR).into_iter();
         let note = all.find(|it| Kind::of(it) == Some(Kind::VolumeUnprotected));
         note.unwrap().remedy
     };
     assert!(remedy(&swarm()).starts_with("no service mounts it"));
-    let (mut store, _) = with_service(Mode::Replicated { replicas: Some(1) });
-    let advises_label = |store: &Store| remedy(store).contains("copies=1");
+    let (of_stack, _) = with_service(Mode::Replicated { replicas: Some(1) });
+    assert_eq!(
+        remedy(&of_stack),
+        "run 'starling backup set', and deploy stack shop with 'starling stack deploy --protect'"
+    );
+    let (mut store, id) = (swarm(), "s".into());
+    let spec = crate::labels::tests::service("db", 1, "data").into();
+    apply(&mut store, vec![Change::CreateService { id, spec }]);
+    let advises_label = |store: &Store| remedy(store).contains("standby=sync=write,failover=auto");
     assert!(advises_label(&store));
     let change = model::volume::standby::StandbyChange::Set {
         volume: "data".into(),

@@ -1,13 +1,14 @@
 //! Claimed volumes and their backups.
 
 use crate::{Kind, SWARM, on_host, since, stack_of, standbys};
+use leader::volumes::advice::{backup_label, deploy_protected, standby_label};
 use leader::volumes::backups::{check_obstacle, images, obstacle};
 use model::problem::Problem;
-use model::volume::backup::{BACKUP_LABEL, Failure, IMAGES_REPOSITORY, RunError, VolumeBackups};
+use model::volume::backup::{Failure, IMAGES_REPOSITORY, RunError, VolumeBackups};
 use model::volume::claim::{LocalVolume, Mounted};
 use model::volume::copies::Doubt;
 use model::volume::restore::{advice, import_command};
-use model::volume::standby::{STANDBY_LABEL, Status};
+use model::volume::standby::Status;
 use model::{
     Availability, Claim, ClaimState, Cluster, Feature, NodeState, Service, Task, Timestamp,
 };
@@ -87,7 +88,7 @@ pub(crate) fn of_swarm(
             && is_unprotected(claim)
             && !view.has_disposable_data(claim)
         {
-            own.push(unprotected(claim, state, mounted.has(claim)));
+            own.push(unprotected(view, claim, state, mounted.has(claim)));
         }
         own.into_iter().for_each(|it| add(&claim.volume, it));
     }
@@ -138,7 +139,7 @@ pub fn is_unprotected(claim: &Claim) -> bool {
     claim.state != ClaimState::New && !is_backed_up && !has_standby(claim)
 }
 
-fn unprotected(claim: &Claim, state: &VolumeBackups, is_mounted: bool) -> Problem {
+fn unprotected(view: &Store, claim: &Claim, state: &VolumeBackups, is_mounted: bool) -> Problem {
     let volume = &claim.volume;
     let text =
         format!("volume {volume} has neither a backup nor a standby, so it is lost with its host");
@@ -153,12 +154,20 @@ fn unprotected(claim: &Claim, state: &VolumeBackups, is_mounted: bool) -> Proble
         None => format!("{SET_DESTINATION}, and "),
     };
     // A new label for standbys would replace the options of the one that the service has.
-    let standby = match claim.standbys {
-        Some(_) => "the standby that it asks for needs another active node".into(),
-        None => format!("for a standby, label it {STANDBY_LABEL}=copies=1"),
+    let (labels, shortage) = match &claim.standbys {
+        Some(standbys) => (
+            backup_label(view, standbys.policy.is_sync),
+            "; the standby that it asks for needs another active node",
+        ),
+        None => (
+            format!("{} and {}", standby_label(), backup_label(view, true)),
+            "",
+        ),
     };
-    let remedy =
-        format!("{first}label its service {BACKUP_LABEL}=every=1h,keep-last=24; {standby}");
+    let service = view.service_by_name(&claim.service);
+    let protect = service.and_then(|it| deploy_protected(it));
+    let protect = protect.unwrap_or_else(|| format!("label its service {labels}"));
+    let remedy = format!("{first}{protect}{shortage}");
     Kind::VolumeUnprotected.note(volume, text, remedy)
 }
 

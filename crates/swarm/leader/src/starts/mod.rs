@@ -7,9 +7,9 @@ pub(crate) mod watch;
 pub use dry_run::{check_plan, inquiries_of_plan};
 pub use inquiries::{Inquiry, Scope, inquiries, survey};
 
+use crate::volumes::advice::get_standbys;
 use model::start::Verdict;
 use model::volume::claim::CLAIM_LABEL;
-use model::volume::standby::STANDBY_LABEL;
 use model::volume::storage::{Declared, Storage};
 use model::{Node, Service, Task};
 use scheduler::Mounter;
@@ -55,7 +55,8 @@ pub(crate) fn data_left(view: &Store, service: &Service, task: &Task) -> Option<
     let volume = unclaimed(view, service, task).into_iter().next()?;
     Some(match view.claims_are_on() {
         true => format!(
-            "service {name} would leave its files in volume {volume} behind, which has no claim: label the service {STANDBY_LABEL}, or the mount of a cache {CLAIM_LABEL}=false"
+            "service {name} would leave its files in volume {volume} behind, which has no claim: {}, or label the mount of a cache {CLAIM_LABEL}=false",
+            get_standbys(service)
         ),
         false => format!(
             "service {name} would start elsewhere with an empty volume: run 'starling swarm update --volume-claims'"

@@ -2,11 +2,12 @@
 
 use super::effects::{NO_QUORUM, of_service};
 use super::loss::Loss;
+use crate::volumes::advice::{backup_label, deploy_protected, get_standbys};
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::CLAIM_LABEL;
 use model::volume::standby::{Member, STANDBY_LABEL, Standbys};
 use model::what_if::{Effect, EffectKind};
-use model::{Claim, ClaimState, NodeState};
+use model::{Claim, ClaimState, NodeState, Service};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ impl Loss<'_> {
             .filter(|claim| claim.node == self.node.id && claim.state != ClaimState::New)
         {
             if let Some(service) = self.before.mounted.get(&claim.volume) {
-                let effect = self.of_claim(claim, &service.spec.name);
+                let effect = self.of_claim(claim, service);
                 all.insert(claim.volume.clone(), of_service(service, effect));
             }
         }
@@ -51,7 +52,7 @@ impl Loss<'_> {
                 let remedy = match view.claims_are_on() {
                     true => format!(
                         "{}, or label the mount of a cache {CLAIM_LABEL}=false",
-                        ask_for_failovers(&service.spec.name)
+                        get_standbys(service)
                     ),
                     false => "run 'starling swarm update --volume-claims'".into(),
                 };
@@ -68,7 +69,7 @@ impl Loss<'_> {
         all.into_values().collect()
     }
 
-    fn of_claim(&self, claim: &Claim, service: &str) -> Effect {
+    fn of_claim(&self, claim: &Claim, service: &Service) -> Effect {
         let volume = &claim.volume;
         let state = claim
             .standbys
@@ -114,15 +115,15 @@ impl Loss<'_> {
             // The remedy also asks for backups, because a standby copies a mistake at once.
             None if claim.backups.iter().all(|it| it.policy.every.is_none()) => (
                 "it has no standby".into(),
-                format!(
-                    "{}, and {BACKUP_LABEL}=every=1h for backups",
-                    ask_for_failovers(service)
-                ),
+                deploy_protected(service).unwrap_or_else(|| {
+                    let backups = backup_label(self.before.view, true);
+                    format!("{}, and {backups} for backups", get_standbys(service))
+                }),
             ),
-            None => ("it has no standby".into(), ask_for_failovers(service)),
+            None => ("it has no standby".into(), get_standbys(service)),
             Some(state) if !state.policy.is_automatic => (
                 "its failover is manual".into(),
-                format!("add failover=auto to the label {STANDBY_LABEL} of service {service}"),
+                make_automatic(service, state),
             ),
             Some(_) if !self.has_quorum => (NO_QUORUM.into(), String::new()),
             Some(_) => (
@@ -260,6 +261,14 @@ impl Loss<'_> {
     }
 }
 
-fn ask_for_failovers(service: &str) -> String {
-    format!("label service {service} {STANDBY_LABEL}=failover=auto")
+/// `--protect` would keep the service's own label.
+fn make_automatic(service: &Service, state: &Standbys) -> String {
+    let name = &service.spec.name;
+    let remedy = format!("add failover=auto to the label {STANDBY_LABEL} of service {name}");
+    match state.policy.is_sync {
+        true => remedy,
+        false => {
+            remedy + ", and sync=write instead of an interval, or a failover loses the last writes"
+        }
+    }
 }

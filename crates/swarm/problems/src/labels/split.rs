@@ -2,6 +2,7 @@
 
 use super::{about, names};
 use crate::Kind;
+use leader::volumes::advice::get_standbys;
 use model::problem::Problem;
 use model::volume::claim::CLAIM_LABEL;
 use model::{Claim, Node, NodeId, Service};
@@ -83,8 +84,10 @@ fn unclaimed(view: &Store, service: &Service) -> Vec<Problem> {
         };
         let share = match is_split {
             true => how_to_join(name, &spec.name),
-            false => "label the service for backups or standbys, which keeps its tasks on one host"
-                .into(),
+            false => format!(
+                "{}, which keeps its tasks on one host",
+                get_standbys(service)
+            ),
         };
         let remedy = format!(
             "to share the data, {share}; if each task has its own, put {{{{.Task.Slot}}}} in the name; label a cache {CLAIM_LABEL}=false"

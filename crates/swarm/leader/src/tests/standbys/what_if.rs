@@ -122,6 +122,7 @@ fn a_failover_is_predicted_only_where_its_rules_allow_one() {
     assert!(
         manual.needs_person
             && manual.remedy.starts_with("add failover=auto")
+            && manual.remedy.contains("sync=write")
             && manual.reason.ends_with("the standby on host-b")
     );
 }
@@ -343,8 +344,26 @@ fn the_advice_names_the_service_that_writes_to_a_volume_now() {
     s.h.start(mounting(&replicated("reader", 1), "files", true));
     assert_eq!(
         s.first_effect("files").remedy,
-        "label service writer starling.standby=failover=auto, and starling.backup=every=1h for backups"
+        "label service writer starling.standby=sync=write,failover=auto, and \
+         starling.backup=every=auto,keep-within=24h,keep-hourly=24,keep-daily=14,keep-weekly=8 for backups"
     );
+}
+
+#[test]
+fn a_stack_is_advised_to_deploy_with_protect_unless_it_has() {
+    let mut s = Swarm::with(AUTO);
+    let mut spec = mounting(&replicated("shop_db", 1), "files", false);
+    (spec.labels).insert(model::actor::STACK_LABEL.into(), "shop".into());
+    let id = s.h.start(spec.clone());
+    assert_eq!(
+        s.first_effect("files").remedy,
+        "deploy stack shop with 'starling stack deploy --protect'"
+    );
+    (spec.labels).insert(notation::mounts::PROTECTED_LABEL.into(), "true".into());
+    s.h.update(&id, spec).unwrap();
+    s.pass(10);
+    let remedy = s.first_effect("files").remedy;
+    assert!(remedy.starts_with("label service shop_db"), "{remedy}");
 }
 
 #[test]
@@ -446,6 +465,25 @@ fn the_last_good_task_of_a_paused_update_is_not_replaced() {
     let effect = s.first_effect("web");
     assert!(
         effect.needs_person && effect.remedy.contains("service rollback web"),
+        "{effect:?}"
+    );
+}
+
+#[test]
+fn a_canary_that_would_be_rolled_back_is_not_blamed_on_a_host() {
+    let mut s = Swarm::with(AUTO);
+    let web = s.h.start_on(replicated("web", 1), "c");
+    let mut spec = changed(&replicated("web", 1), |task| {
+        task.container.image = "next".into();
+        task.placement.get_or_insert_default().constraints = vec!["node.id==c".into()];
+    });
+    (spec.update_canary, spec.progress_deadline) = (1, Some(Duration::from_secs(60)));
+    spec.update.get_or_insert_default().failure_action = model::service::FailureAction::Rollback;
+    s.h.update(&web, spec).unwrap();
+    s.pass(30);
+    let effect = s.first_effect("web");
+    assert!(
+        effect.needs_person && effect.reason.contains("would be rolled back"),
         "{effect:?}"
     );
 }
