@@ -37,11 +37,12 @@ jobs:
             notes.md
           if-no-files-found: error
 
-  # The gate tests a debug build. This runs the demo and a sample of the host tests on the binary that is published.
+  # The gate tests a debug build, and the release's set, whose result is in the tag's message, a build on another machine.
+  # This runs the demo, and the host tests of data, rights and upgrades, on the binary that is published.
   packaged:
     needs: packages
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 150
     container:
       image: rust:1.95.0-bookworm
       options: --privileged --init --cgroupns host --volume /var/tmp --volume /lib/modules:/lib/modules:ro

@@ -22,12 +22,17 @@ run scripts/demo "$packages"/starling-demo-*-linux-"$machine".tar.gz
 
 install_test_tools
 export_test_tools
-# What an optimized, stripped binary could break, and what a user's data depends on.
+# What an optimized, stripped binary could break, and what a user's data, rights and upgrades depend on.
 host_tests swarm main_path::
 host_tests swarm released::
+host_tests swarm upgrade::
+host_tests swarm standbys::sync::upgrade::
 host_tests swarm durability::
 host_tests swarm volume_use::
 host_tests swarm volume_backups::
 host_tests swarm users::
+host_tests swarm deployers::
+host_tests swarm deployer_builds::
+host_tests swarm audit::
 host_tests swarm protect::
 host_tests engine volume_backups::

@@ -37,7 +37,7 @@ compile() {
 # Sets STARLING_BIN to a release build, unless the caller has set it.
 build_daemon() {
     [ -z "${STARLING_BIN:-}" ] || return 0
-    compile run cargo build --release --locked --workspace --bin starling
+    compile build_release
     STARLING_BIN=$(built release starling)
     export STARLING_BIN
 }

@@ -8,8 +8,10 @@ NOT_CHECKED_CODE=3
 
 self=scripts/${0##*/}
 results=$(cargo_target_dir)/${0##*/}
+variables=''
 
-rows() { printf '%s\n' "$cases" | sed 's/  *| */\t/g; s/| */\t/g; /^$/d'; }
+# rows [TABLE]
+rows() { printf '%s\n' "${1:-$cases}" | sed 's/  *| */\t/g; s/| */\t/g; /^$/d'; }
 field() { rows | awk -F '\t' -v name="$1" -v field="$2" '$1 == name { print $field }'; }
 is_case() { [ -n "$(field "$1" 1)" ]; }
 
@@ -47,6 +49,8 @@ check_machine() {
     STARLING_BIN=$(realpath "$STARLING_BIN")
 }
 
+build_release() { run cargo build --release --locked --workspace --bin starling; }
+
 # run_directly NAME ARGUMENT...
 run_directly() {
     # All that a case mounts ends with this namespace, however the case ends.
@@ -72,7 +76,7 @@ end_case() {
     kill -s KILL -- "-$running" 2>/dev/null || true
 }
 
-# run_logged NAME ARGUMENT...  Sets `outcome` and `seconds`.
+# run_logged NAME ARGUMENT...  Sets `outcome`, `seconds` and `has_passed`. The case gets the assignments in `variables`.
 run_logged() {
     log=$results/$1.log limit=$(($(field "$1" 2) * 60))
     export STARLING_NOT_CHECKED="$results/$1.not-checked" STARLING_UNTIMED="$results/$1.untimed"
@@ -80,7 +84,8 @@ run_logged() {
     : >"$STARLING_NOT_CHECKED"
     rm -f "$STARLING_UNTIMED"
     # A shell starts background commands with these two signals ignored, and tests send them.
-    setsid env --default-signal=INT,QUIT "$self" --direct "$@" >>"$log" 2>&1 </dev/null &
+    # shellcheck disable=SC2086 # words on purpose
+    setsid env --default-signal=INT,QUIT $variables "$self" --direct "$@" >>"$log" 2>&1 </dev/null &
     running=$!
     tail -n +1 -f --pid "$running" "$log" &
     printing=$!
@@ -97,11 +102,13 @@ run_logged() {
     end_case
     wait "$running" || outcome=${outcome:-failed}
     wait "$printing" || true
+    has_passed=true
     if [ -n "$outcome" ]; then
-        exit_code=1
+        exit_code=1 has_passed=false
     elif [ -s "$STARLING_NOT_CHECKED" ]; then
         outcome="not checked: $(cut -d ' ' -f 1 "$STARLING_NOT_CHECKED" | sort -u | xargs)"
-        [ "$exit_code" != 0 ] || [ -z "$(unlisted_skips "$STARLING_NOT_CHECKED")" ] || exit_code=$NOT_CHECKED_CODE
+        [ -z "$(unlisted_skips "$STARLING_NOT_CHECKED")" ] || has_passed=false
+        [ "$exit_code" != 0 ] || $has_passed || exit_code=$NOT_CHECKED_CODE
     else
         outcome=passed
     fi

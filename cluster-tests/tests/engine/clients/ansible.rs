@@ -44,7 +44,7 @@ fn a_second_run_changes_nothing() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs Ansible; scripts/slow busy-ansible"]
+#[ignore = "needs Ansible; scripts/slow tools"]
 fn no_output_or_exit_code_is_lost_under_load() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");

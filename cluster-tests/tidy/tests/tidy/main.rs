@@ -10,3 +10,4 @@ mod prose;
 mod quoted_messages;
 mod slow;
 mod support;
+mod time_limits;

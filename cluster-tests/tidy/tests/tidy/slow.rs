@@ -26,19 +26,24 @@ const NOT_TESTS: [(&str, &str, &str); 3] = [
     ),
 ];
 
-fn script(command: &str) -> String {
+pub(crate) fn script(command: &str) -> String {
     fs::read_to_string(root().join(command)).expect("the script exists")
 }
 
-/// The names in a script's table.
-fn cases(script: &str) -> Vec<&str> {
-    let rows = script.lines().skip_while(|line| *line != "cases='").skip(1);
+pub(crate) fn cases(script: &str) -> Vec<&str> {
+    table(script, "cases")
+}
+
+/// The names in one of a script's tables.
+fn table<'a>(script: &'a str, variable: &str) -> Vec<&'a str> {
+    let head = format!("{variable}='");
+    let rows = script.lines().skip_while(|line| *line != head).skip(1);
     let rows = rows.take_while(|line| *line != "'");
     rows.filter_map(|row| row.split(' ').next()).collect()
 }
 
 /// The body of a case's function.
-fn function<'a>(script: &'a str, case: &str) -> Option<&'a str> {
+pub(crate) fn function<'a>(script: &'a str, case: &str) -> Option<&'a str> {
     let (_, rest) = script.split_once(&format!("\ncase_{}() {{\n", case.replace('-', "_")))?;
     Some(rest.split_once("\n}\n")?.0)
 }
@@ -142,6 +147,17 @@ fn each_case_has_code_and_each_file_a_case() {
     for entry in fs::read_dir(root().join("scripts/cases")).expect("the directory exists") {
         let path = entry.expect("a readable entry").path();
         assert!(files.contains(&path), "{} has no row", path.display());
+    }
+}
+
+#[test]
+fn the_release_s_set_names_each_of_its_cases_once() {
+    let script = script("scripts/slow");
+    let (mut unused, set) = (cases(&script), table(&script, "release_set"));
+    assert!(!set.is_empty());
+    for case in set {
+        let index = unused.iter().position(|name| *name == case);
+        unused.remove(index.unwrap_or_else(|| panic!("{case} is unknown, or is listed twice")));
     }
 }
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-/// Set by `scripts/slow speed`, which runs these tests one at a time.
+/// Set by the cases of `scripts/slow` that enforce limits. `tidy` checks that each limit has such a case.
 const ENFORCE: &str = "STARLING_CHECK_SPEED";
 
-/// Prints how long `what` took. Panics if that is `limit` or more, but only under `scripts/slow speed`, because the gate runs
+/// Prints how long `what` took. Panics if that is `limit` or more, but only in such a case, because the gate runs
 /// tests concurrently and checks only order and outcome.
 #[track_caller]
 pub fn expect_within(what: &str, took: Duration, limit: Duration) {
