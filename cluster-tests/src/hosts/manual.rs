@@ -230,6 +230,23 @@ impl Page {
         })
     }
 
+    /// The part before a heading, for a page whose examples need the hosts of several tests.
+    pub fn before(mut self, heading: &str) -> Result<Page> {
+        self.text.truncate(self.start_of(heading)?);
+        Ok(self)
+    }
+
+    /// The part that [`Page::before`] leaves out.
+    pub fn starting_at(mut self, heading: &str) -> Result<Page> {
+        self.text = self.text.split_off(self.start_of(heading)?);
+        Ok(self)
+    }
+
+    fn start_of(&self, heading: &str) -> Result<usize> {
+        let found = self.text.find(&format!("\n## {heading}\n"));
+        found.with_context(|| format!("{} has no section {heading:?}", self.path))
+    }
+
     /// The headings with their texts. The text before the first heading has the empty one.
     fn sections(&self) -> impl Iterator<Item = (&str, &str)> {
         let parts = self.text.split("\n##").enumerate();

@@ -12,15 +12,13 @@ mod sites;
 mod start;
 mod team;
 
-use anyhow::Result;
+use std::fs;
+
+use anyhow::{Context, Result};
 use cluster_tests::hosts::manual::{Page, Reader};
 use cluster_tests::hosts::{Cluster, eventually};
+use serde_json::{Value, json};
 use test_support::DEADLINE;
-
-#[test]
-fn a_standby_in_step_has_each_commit() -> Result<()> {
-    cluster_tests::hosts::manual::run_page("docs/guides/standbys.md")
-}
 
 /// A reader whose updates watch their new tasks only briefly.
 fn quick_reader(cluster: &Cluster) -> Result<Reader<'_>> {
@@ -29,11 +27,25 @@ fn quick_reader(cluster: &Cluster) -> Result<Reader<'_>> {
         "starling service create",
         "starling service create --update-monitor 200ms --rollback-monitor 200ms",
     );
-    reader.stand_in(
-        "{order: start-first}",
-        "{order: start-first, monitor: 200ms}",
-    );
     Ok(reader)
+}
+
+/// Adds a second file to each deploy. It has these settings of the services, and watches their new tasks only briefly.
+fn overrides(reader: &mut Reader<'_>, mut services: Value) -> Result<()> {
+    let brief = json!({"monitor": "200ms"});
+    for service in services
+        .as_object_mut()
+        .context("no services")?
+        .values_mut()
+    {
+        service["deploy"] = json!({"update_config": brief, "rollback_config": brief});
+    }
+    let file = json!({"services": services}).to_string();
+    fs::write(reader.dir().join("test.yaml"), file)?;
+    reader.stand_in("stack deploy", "stack deploy -c compose.yaml -c test.yaml");
+    // The round trips on a busy machine could make the hosts look far apart.
+    reader.stand_in("--protect ", "--protect=sync ");
+    Ok(())
 }
 
 /// Starts m1 and w1. A stall on a busy machine does not count as the loss of w1.

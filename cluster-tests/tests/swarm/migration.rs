@@ -82,7 +82,10 @@ fn a_docker_swarm_arrives_whole() -> Result<()> {
         dockerd(it.w1(), packages.as_ref())?,
     ];
     story.step("both swarms run on both hosts", || it.form_swarms())?;
-    let (reader, page) = (it.reader()?, Page::read("docs/guides/migrating.md")?);
+    let (reader, page) = (
+        it.reader()?,
+        Page::read("docs/guides/migrating.md")?.before("Return to Docker")?,
+    );
     let follow = |heading: &str, phrases: &[&str]| {
         let printed = reader.follows(&page, heading)?;
         has_no_secret(&printed)?;

@@ -23,15 +23,6 @@ pub(crate) use hosts::program_directories;
 const BEYOND_A_LEASE: Duration = Duration::from_secs(25);
 pub(crate) const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// The code blocks of a guide in one language.
-fn examples(guide: &str, language: &str) -> anyhow::Result<Vec<String>> {
-    let page = std::fs::read_to_string(format!("{REPOSITORY}/docs/guides/{guide}.md"))?;
-    let blocks = page.split("```").skip(1).step_by(2);
-    Ok(blocks
-        .filter_map(|it| Some(it.strip_prefix(language)?.trim().to_owned()))
-        .collect())
-}
-
 /// A number from the environment.
 fn setting(name: &str, default: u64) -> anyhow::Result<u64> {
     Ok(std::env::var(name).map_or(Ok(default), |it| it.parse())?)

@@ -534,7 +534,7 @@ impl<'a> Move<'a> {
     fn return_to_docker(&self) -> Result<()> {
         let Application { name, images, .. } = self.application;
         let script =
-            Page::read("docs/guides/migrating.md")?.file("A Compose project", "sh")?;
+            Page::read("docs/guides/migrating.md")?.file("Return a Compose project", "sh")?;
         let image = format!("--entrypoint= {}/{}:1", self.registry, images[0]);
         let script = script.replace("shop", name).replace("debian:13", &image);
         fs::write(self.cluster.dir().join(name).join("return.sh"), script)?;

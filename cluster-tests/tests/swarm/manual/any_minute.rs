@@ -1,6 +1,5 @@
-//! The guide on backups each minute, with PostgreSQL under load.
+//! The guide on going back in time, with PostgreSQL under load.
 
-use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
@@ -10,6 +9,8 @@ use cluster_tests::moves::is_installed;
 use serde_json::json;
 use test_support::{DEADLINE, not_checked};
 
+use super::overrides;
+use crate::backup::has;
 use crate::standbys::program_directories;
 
 /// Adds an order, and then a line of its upload. A new task only idles, so that the restored data stays as it is.
@@ -71,23 +72,19 @@ fn a_dropped_table_and_a_lost_host_come_back() -> Result<()> {
     let (m1, m2) = (cluster.host("m1"), cluster.host("m2"));
     let (mut reader, page) = (
         Reader::new(&cluster)?,
-        Page::read("docs/guides/go-back.md")?,
+        Page::read("docs/guides/go-back.md")?.before("List the copies of a volume")?,
     );
     reader.stand_in("/mnt/backups", cluster.dir().join("backups").display());
-    reader.stand_in("192.0.2.2", m2.address());
-    reader.stand_in("stack deploy", "stack deploy -c compose.yaml -c binds.yaml");
     let binds = Vec::from_iter(program_directories().map(|path| format!("{path}:{path}:ro")));
-    let deploy = json!({"update_config": {"monitor": "200ms"}});
-    let web = json!({"volumes": binds, "deploy": deploy, "command": ["sh", "-c", SHOP]});
-    let file = json!({"services": {"web": web, "db": {"volumes": binds, "deploy": deploy}}});
-    fs::write(reader.dir().join("binds.yaml"), file.to_string())?;
+    let web = json!({"volumes": binds, "command": ["sh", "-c", SHOP]});
+    overrides(&mut reader, json!({"web": web, "db": {"volumes": binds}}))?;
     reader.sh(&format!(
         "starling swarm init --advertise-addr {}; '{REPOSITORY}/scripts/lib/postgres-image' starling bare
         mkdir /mnt/backups; echo correct horse battery staple >passphrase.txt
         starling backup set /mnt/backups --passphrase-file passphrase.txt",
         m1.address()
     ))?;
-    reader.follows(&page, "Back up each minute")?;
+    reader.follows_until(&page, "Get a dropped table back")?;
 
     let before = has_load(&reader)?;
     reader.sh("starling volume backup create shop_data shop_uploads")?;
@@ -101,11 +98,17 @@ fn a_dropped_table_and_a_lost_host_come_back() -> Result<()> {
     let refusal = reader.sh("! starling stack restore --at 1h shop")?;
     ensure!(refusal.contains("volume shop_data"), "{refusal}");
     reader.follows(&page, "Get a dropped table back")?;
+    let copied = number(
+        &reader,
+        "starling service exec before_db psql -XAtc 'select count(*) from orders'",
+    )?;
+    reader.follows(&page, "Copy the table")?;
+    ensure!(select(&reader, "count(*)")? == copied);
+    reader.sh("starling service exec shop_db psql -Xc 'drop table orders'")?;
+    reader.follows(&page, "Take the whole stack back")?;
     let restored = has_one_moment(&reader)?;
     ensure!(restored >= before, "{restored} of {before} rows");
-
-    let copied = "starling service exec before_db psql -XAtc 'select count(*) from orders'";
-    ensure!(number(&reader, copied)? == restored);
+    ensure!(copied == restored);
 
     reader.sh("starling stack rm --detach=false before && starling volume rm before_data before_uploads
         starling service exec shop_web rm /uploads/lines; starling service exec shop_db psql -Xc 'drop table orders'
@@ -124,8 +127,15 @@ fn a_dropped_table_and_a_lost_host_come_back() -> Result<()> {
     })?;
     let lost_at = now()?;
     m1.crash()?;
-    reader.follows(&page, "If the only host is lost")?;
     reader.host = "m2".into();
+    let restore = format!(
+        "starling swarm restore /mnt/backups --passphrase-file passphrase.txt --advertise-addr {} --hosts-lost",
+        m2.address()
+    );
+    has(
+        &reader.sh(&restore)?,
+        "No volume or pinned image is missing.",
+    )?;
     has_one_moment(&reader)?;
     let last = Duration::from_secs(select(&reader, "extract(epoch from max(at))::bigint")?);
     ensure!(last + MAX_LOSS > lost_at, "{:?} are lost", lost_at - last);

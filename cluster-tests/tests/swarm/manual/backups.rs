@@ -7,19 +7,25 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::manual::{Page, Reader};
 use cluster_tests::hosts::{Cluster, Host, Story, eventually};
+use serde_json::json;
 use test_support::DEADLINE;
 
+use super::operations::until;
+use super::overrides;
 use crate::backup::has;
 
 /// The time in the example of `--at`.
 const SHOWN_TIME: &str = "2026-03-01T09:30:00Z";
 
-fn rows_file(host: &Host, volume: &str) -> std::path::PathBuf {
-    host.dir().join(format!("data/volumes/{volume}/_data/rows"))
+/// Writes through the service, because a backup of a protected volume reads only what was written there.
+fn write_rows(reader: &Reader, rows: &str) -> Result<()> {
+    let write =
+        format!("starling service exec shop_db sh -c 'printf {rows} >/data/rows; sync /data/rows'");
+    until(reader, &write).map(drop)
 }
 
 fn has_rows(host: &Host, volume: &str, expected: &str) -> Result<()> {
-    let rows = fs::read_to_string(rows_file(host, volume))?;
+    let rows = fs::read_to_string(host.dir().join(format!("data/volumes/{volume}/_data/rows")))?;
     ensure!(rows == expected, "{volume} on {} has {rows:?}", host.name());
     Ok(())
 }
@@ -45,8 +51,7 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
     let destination = cluster.dir().join("backups");
     fs::create_dir(&destination)?;
     reader.stand_in("/mnt/backups", destination.display());
-    // The image is local, and no registry is asked for it.
-    reader.stand_in("stack deploy -c", "stack deploy --resolve-image never -c");
+    overrides(&mut reader, json!({"db": {}}))?;
     for (number, host) in (2..).zip([m2, m3, m4]) {
         reader.stand_in(&format!("192.0.2.{number}"), host.address());
     }
@@ -60,34 +65,26 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
         &[token.trim(), &m1.address().to_string()],
     )?;
     let backup = Page::read("docs/guides/backup.md")?;
-    let volumes = Page::read("docs/guides/backup.md")?;
     let restore = Page::read("docs/guides/restore.md")?;
 
     story.step("one command, and a deploy is saved unasked", || {
-        reader.follows(&backup, "Set it up")?;
-        fs::write(
-            reader.dir().join("compose.yaml"),
-            volumes.file("Label the service", "yaml")?,
-        )?;
-        reader.follows(&volumes, "Label the service")?;
+        reader.follows_until(&backup, "Check it")?;
         is_saved(&reader, "1 services, 0 secrets")?;
         reader.follows(&backup, "Check it")
     })?;
     story.step(
         "a volume is saved, and restored beside itself and in its place",
         || {
-            fs::write(rows_file(w1, "shop_data"), "good")?;
-            reader.follows(&volumes, "Make a backup now")?;
-            fs::write(rows_file(w1, "shop_data"), "deleted")?;
+            write_rows(&reader, "good")?;
+            reader.follows(&backup, "Make a backup now")?;
             let ids = reader.sh("starling volume backup ls -q shop_data")?;
             reader.stand_in("4f2a91c3", ids.lines().last().unwrap_or_default());
-            reader.follows(&volumes, "Look at old data")?;
+            write_rows(&reader, "deleted")?;
+            reader.follows(&backup, "Look at old data")?;
             has_rows(w1, "before", "good")?;
             // It has no backup, so a restore of all hosts would wait for it.
             reader.sh("starling volume release before")?;
-            // Before the switch, after which a backup may lock the repository.
-            reader.follows(&volumes, "Check the backups")?;
-            reader.follows(&volumes, "Go back")?;
+            reader.follows(&Page::read("docs/guides/go-back.md")?, "Use one copy")?;
             has_rows(w1, "shop_data", "good")
         },
     )?;
@@ -118,8 +115,8 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
             ensure!(now()? > before);
             Ok(())
         })?;
-        fs::write(rows_file(w1, "shop_data"), "bad")?;
         reader.host = "m2".into();
+        write_rows(&reader, "bad")?;
         reader.sh(
             "echo bad | starling secret create bad -; starling volume backup create shop_data",
         )?;
@@ -137,8 +134,7 @@ has(&m3.cli_refuses("volume backup create shop_data", &[])?, "passphrase of the 
 reader.host = "m3".into();
 reader.sh("starling backup passphrase --passphrase-file passphrase.txt; starling volume backup create shop_data").map(drop)
     })?;
-    [backup, volumes, restore]
-        .into_iter()
-        .try_for_each(Page::finish)?;
+    backup.finish()?;
+    restore.finish()?;
     cluster.take_down()
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 use test_support::{DEADLINE, not_checked};
 
 use super::sites::configure_curl;
-use super::{build_shop, follows_patiently, quick_reader, two_hosts};
+use super::{build_shop, follows_patiently, overrides, quick_reader, two_hosts};
 use crate::standbys::program_directories;
 
 /// The application's page `/health`, which logs in with the URL in its secret.
@@ -23,12 +23,16 @@ printf 'HTTP/1.0 %s\r\n\r\nconnected as %s\n' "$status" "$user"
 #[test]
 fn uploads_of_two_replicas() -> Result<()> {
     let cluster = two_hosts()?;
-    // With a shorter monitor, the deploy could end before both nodes have reported their volumes.
-    let reader = Reader::new(&cluster)?;
+    let mut reader = Reader::new(&cluster)?;
+    overrides(&mut reader, json!({"web": {}}))?;
     build_shop(&reader, "shop", "Welcome")?;
     let page = Page::read("docs/guides/uploads.md")?;
-    reader.follows_until(&page, "Merge a split volume")?;
-    follows_patiently(&reader, &page, "Merge a split volume")?;
+    reader.follows(&page, "Share the volume")?;
+    // With a shorter monitor, the deploy could end before both nodes have reported their volumes.
+    reader.sh("sed -i s/200ms/5s/g test.yaml")?;
+    reader.follows(&page, "Recognize a split volume")?;
+    reader.sh("sed -i s/5s/200ms/g test.yaml")?;
+    follows_patiently(&reader, &page, "Merge it")?;
     reader.completes(page)?;
     cluster.take_down()
 }
@@ -43,13 +47,18 @@ fn a_database_s_password() -> Result<()> {
     let mut reader = quick_reader(&cluster)?;
     reader.stand_in("/health", "/cgi-bin/health");
     reader.stand_in("@db/shop", "@db/postgres");
-    reader.stand_in(
-        "starling stack deploy",
-        "starling stack deploy -c compose.yaml -c binds.yaml",
-    );
+    // Bind mounts of this machine's PostgreSQL save importing 70 MB.
+    let binds = Vec::from_iter(program_directories().map(|path| format!("{path}:{path}:ro")));
+    overrides(
+        &mut reader,
+        json!({"web": {"volumes": binds}, "db": {"volumes": binds}}),
+    )?;
     let page = Page::read("docs/guides/database-password.md")?;
-    reader.follows(&page, "Let the deploy notice a wrong password")?;
+    reader.follows(&page, "")?;
     start_shop(&reader)?;
+    reader.follows(&page, "Let the deploy notice a wrong password")?;
+    reader.sh("starling route ca >ca.pem")?;
+    configure_curl(&reader, &["shop.example.com"], "cacert = ca.pem")?;
     reader.follows_until(&page, "What can go wrong")?;
     // Only a deploy that must fail can have so little time on a busy machine.
     reader.sh("sed -i 's/port=8000/&,ready-timeout=2s/' compose.yaml")?;
@@ -59,12 +68,6 @@ fn a_database_s_password() -> Result<()> {
 
 /// Deploys the stack with the login `shop`, which a reader has before the guide begins.
 fn start_shop(reader: &Reader<'_>) -> Result<()> {
-    // Bind mounts of this machine's PostgreSQL save importing 70 MB.
-    let binds = Vec::from_iter(program_directories().map(|path| format!("{path}:{path}:ro")));
-    let quick = json!({"update_config": {"monitor": "200ms"}});
-    let services = json!({"web": {"volumes": binds}, "db": {"volumes": binds, "deploy": quick}});
-    let file = json!({"services": services}).to_string();
-    fs::write(reader.dir().join("binds.yaml"), file)?;
     fs::write(reader.dir().join("probe"), HEALTH)?;
     // The stand-in for `/health` also puts the program into `cgi-bin`.
     reader.sh(&format!(
@@ -72,12 +75,9 @@ fn start_shop(reader: &Reader<'_>) -> Result<()> {
         mkdir app; mv probe app; printf 'FROM shop\nCOPY --chmod=755 probe /www/health\n' >app/Dockerfile
         starling build -q -t shop app
         echo secret >db-admin.txt; echo postgres://shop:apples@db/shop >db-url.txt
-        starling stack deploy shop"
+        starling stack deploy --protect shop"
     ))?;
     let create =
         r#"starling service exec shop_db psql -c "CREATE ROLE shop LOGIN PASSWORD 'apples'""#;
-    eventually("the login is created", DEADLINE, || reader.sh(create))?;
-    reader.sh("starling stack deploy --detach=false shop
-        starling route ca >ca.pem")?;
-    configure_curl(reader, &["shop.example.com"], "cacert = ca.pem")
+    eventually("the login is created", DEADLINE, || reader.sh(create)).map(drop)
 }

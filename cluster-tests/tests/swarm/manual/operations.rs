@@ -77,7 +77,7 @@ fn the_guides_on_nodes_show_what_their_commands_print() -> Result<()> {
     reader.follows(&nodes, "Label nodes")?;
     firewall(&reader, m1, w1)?;
     troubleshooting(&mut reader)?;
-    change_address(&reader, w1)?;
+    change_address(&reader, &nodes, w1)?;
     reader.follows(&nodes, "Add managers")?;
     cluster.wait_all_ready()?;
     certificates(&reader)?;
@@ -93,7 +93,7 @@ fn the_guides_on_nodes_show_what_their_commands_print() -> Result<()> {
 }
 
 fn firewall(reader: &Reader<'_>, manager: &Host, blocked: &Host) -> Result<()> {
-    let page = Page::read("docs/guides/network-security.md")?;
+    let page = Page::read("docs/guides/network-security.md")?.before("Encrypt the traffic")?;
     reader.sh("starling service create -d --name web --init -p 8080:80 busybox httpd -f")?;
     settled(&manager.api(), "web", 1, DEADLINE)?;
     on(
@@ -121,26 +121,27 @@ fn troubleshooting(reader: &mut Reader<'_>) -> Result<()> {
     page.finish()
 }
 
-fn change_address(reader: &Reader<'_>, host: &Host) -> Result<()> {
-    let page = Page::read("docs/guides/nodes.md")?;
+fn change_address(reader: &Reader<'_>, page: &Page, host: &Host) -> Result<()> {
     let [a, b, c, _] = host.address().octets();
     on(host, &format!("ip address add {a}.{b}.{c}.201/24 dev eth0"))?;
     let has_changed = format!("starling -H {} info | grep 10.0.0.201", host.docker_host());
-    follows_with_pause(reader, &page, "Change the address", &has_changed)?;
-    reader.follows(&page, "Tell a node where the managers are")?;
-    page.finish()
+    follows_with_pause(reader, page, "Change an address", &has_changed)?;
+    reader
+        .follows(page, "If a node has lost the managers")
+        .map(drop)
 }
 
 fn certificates(reader: &Reader<'_>) -> Result<()> {
-    let page = Page::read("docs/reference/keys.md")?;
+    let page = Page::read("docs/reference/keys.md")?.before("Lock the managers")?;
     let before = reader.sh("starling swarm ca")?;
-    reader.follows(&page, "Rotate")?;
+    reader.follows(&page, "Rotate the CA")?;
     ensure!(reader.sh("starling swarm ca")? != before, "the same root");
     page.finish()
 }
 
 fn repair_manager(reader: &mut Reader<'_>, damaged: &Host) -> Result<()> {
-    let page = Page::read("docs/guides/recover-managers.md")?;
+    let page =
+        Page::read("docs/guides/recover-managers.md")?.before("If most managers are lost")?;
     let data_root = damaged.dir().join("data");
     reader.stand_in("/var/lib/starling", data_root.display());
     damaged.kill_daemon()?;
@@ -148,15 +149,12 @@ fn repair_manager(reader: &mut Reader<'_>, damaged: &Host) -> Result<()> {
     damaged.start()?;
     let info = format!("starling -H {} info", damaged.docker_host());
     until(reader, &format!("{info} | grep 'is damaged'"))?;
-    reader.follows(&page, "Recognize it")?;
-    reader.follows(&page, "Send it the state again")?;
-    reader.follows(&page, "Delete the old log")?;
-    page.finish()
+    reader.completes(page)
 }
 
 fn autolock(reader: &Reader<'_>, cluster: &Cluster) -> Result<()> {
-    let page = Page::read("docs/reference/keys.md")?;
-    reader.follows(&page, "Turn it on")?;
+    let page = Page::read("docs/reference/keys.md")?.starting_at("Lock the managers")?;
+    reader.follows(&page, "Lock the managers")?;
     reader.sh("starling swarm unlock-key -q >unlock.key")?;
     let fingerprint = "starling node inspect m2 | grep UnlockKeyFingerprint";
     until(reader, fingerprint)?;
@@ -169,11 +167,10 @@ fn autolock(reader: &Reader<'_>, cluster: &Cluster) -> Result<()> {
 }
 
 fn recover_managers(reader: &Reader<'_>, cluster: &Cluster) -> Result<()> {
-    let page = Page::read("docs/guides/recover-managers.md")?;
+    let page =
+        Page::read("docs/guides/recover-managers.md")?.starting_at("If most managers are lost")?;
     reader.sh(ALERT)?;
     cluster.host("m2").crash()?;
     cluster.host("m3").crash()?;
-    reader.follows(&page, "Recognize it")?;
-    reader.follows(&page, "Continue with one manager")?;
-    page.finish()
+    reader.completes(page)
 }

@@ -1,12 +1,14 @@
-//! Runs the guides on volumes, one after the other on one database, and checks which writes it keeps.
+//! Runs the guides on the volume of a protected stack, and checks which writes it keeps.
 
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::manual::{Page, Reader};
 use cluster_tests::hosts::{Cluster, Host};
+use serde_json::json;
 
 use super::operations::{reader, until};
+use super::overrides;
 
 /// The manual's name for the backup.
 const BACKUP: &str = "backup:4f2a91c3";
@@ -19,26 +21,64 @@ fn the_guides_on_volumes_show_what_their_commands_print() -> Result<()> {
     let [w1, w2] = ["w1", "w2"].map(|name| cluster.host(name));
     let mut reader = reader(&cluster)?;
     reader.sh(HEARTBEAT)?;
-    reader.sh("starling node drain m1 w2
-        starling service create -d --name db --init --mount source=data,target=/data busybox sleep 100000")?;
-    write(&reader, "first")?;
-    reader.sh("starling node activate w2")?;
-    moving_volumes(&mut reader)?;
-    maintenance(&reader, w2)?;
-    standbys(&reader, w1, w2)?;
+    overrides(&mut reader, json!({"db": {}}))?;
+    let page = Page::read("docs/guides/standbys.md")?;
+    standby_in_step(&reader, &page, w2)?;
+    rounds(&reader, &page, w1, w2)?;
+    page.finish()?;
     choosing_a_copy(&mut reader)?;
     lost_host(&reader, w1)?;
     cluster.take_down()
 }
 
+#[test]
+fn a_host_is_drained_and_a_volume_moved() -> Result<()> {
+    let cluster = Cluster::builder().workers(3).start()?;
+    let (mut reader, w1) = (reader(&cluster)?, cluster.host("w1"));
+    let page =
+        Page::read("docs/guides/maintenance.md")?.starting_at("Take a host out of service")?;
+    reader.sh("starling swarm update --dispatcher-heartbeat 10s; starling node drain m1 w2 w3")?;
+    start_shop(&mut reader)?;
+    reader.follows(&page, "Take a host out of service")?;
+    w1.shut_down()?;
+    has_files(&reader, &["first"])?;
+    w1.start()?;
+    reader.follows(&page, "Bring the host back")?;
+    await_step(&reader, "w1")?;
+    reader.sh("starling node activate w3")?;
+    reader.follows(&page, "Move a volume")?;
+    reader.stand_in("shop_data.retired-irwci97o", retired(&reader, "w2")?);
+    reader.completes(page)?;
+    has_files(&reader, &["first"])?;
+    cluster.take_down()
+}
+
+/// Deploys the shop on the only active host, writes the file `first`, and activates w2 for its standby.
+pub(super) fn start_shop(reader: &mut Reader<'_>) -> Result<()> {
+    overrides(reader, json!({"db": {}}))?;
+    reader.follows(&Page::read("docs/guides/standbys.md")?, "Protect the stack")?;
+    write(reader, "first")?;
+    reader.sh("starling node activate w2")?;
+    await_step(reader, "w2")
+}
+
+fn await_step(reader: &Reader<'_>, host: &str) -> Result<()> {
+    let row = format!("{host}:standby .* in step: has all commits");
+    until(
+        reader,
+        &format!("starling volume copies shop_data | grep '{row}'"),
+    )
+    .map(drop)
+}
+
 /// Creates a file in the volume, through the service.
 fn write(reader: &Reader<'_>, file: &str) -> Result<()> {
-    let command = format!("starling service exec db.1 sh -c 'date >/data/{file}'");
+    let command = format!("starling service exec shop_db sh -c 'date >/data/{file}'");
     until(reader, &command).map(drop)
 }
 
-fn has_files(reader: &Reader<'_>, expected: &[&str]) -> Result<()> {
-    let files = until(reader, "starling service exec db.1 ls /data")?;
+pub(super) fn has_files(reader: &Reader<'_>, expected: &[&str]) -> Result<()> {
+    let files = until(reader, "starling service exec shop_db ls /data")?;
     ensure!(files.lines().eq(expected.iter().copied()), "{files}");
     Ok(())
 }
@@ -53,26 +93,6 @@ fn retired(reader: &Reader<'_>, host: &str) -> Result<String> {
 fn remove_retired(reader: &Reader<'_>, host: &str) -> Result<()> {
     let name = retired(reader, host)?;
     until(reader, &format!("starling volume rm --node {host} {name}")).map(drop)
-}
-
-fn moving_volumes(reader: &mut Reader<'_>) -> Result<()> {
-    let page = Page::read("docs/guides/maintenance.md")?;
-    reader.follows(&page, "Move it")?;
-    reader.stand_in("data.retired-irwci97o", retired(reader, "w1")?);
-    reader.follows(&page, "Remove the old copy")?;
-    has_files(reader, &["first"])?;
-    page.finish()
-}
-
-fn maintenance(reader: &Reader<'_>, host: &Host) -> Result<()> {
-    let page = Page::read("docs/guides/maintenance.md")?;
-    reader.follows(&page, "Move everything away first")?;
-    host.shut_down()?;
-    has_files(reader, &["first"])?;
-    host.start()?;
-    reader.follows(&page, "Bring the host back")?;
-    remove_retired(reader, host.name())?;
-    page.finish()
 }
 
 /// Cuts a host's power, and waits until it counts as down.
@@ -91,67 +111,91 @@ fn await_round(reader: &Reader<'_>, host: &str) -> Result<()> {
     );
     until(
         reader,
-        &format!("starling volume copies data | awk '{is_later}' | grep ."),
+        &format!("starling volume copies shop_data | awk '{is_later}' | grep ."),
     )
     .map(drop)
 }
 
-fn standbys(reader: &Reader<'_>, w1: &Host, w2: &Host) -> Result<()> {
-    let page = Page::read("docs/guides/standbys.md")?;
-    reader.follows(&page, "Add a standby")?;
+fn standby_in_step(reader: &Reader<'_>, page: &Page, w2: &Host) -> Result<()> {
+    reader.sh("starling node drain m1 w1")?;
+    reader.follows(page, "Protect the stack")?;
+    reader.sh("starling node activate w1")?;
+    reader.follows(page, "Wait until the standby is in step")?;
+    w2.crash()?;
+    until(
+        reader,
+        "starling service ps shop_db | grep 'w1 .*Running .*Running'",
+    )?;
+    reader.follows(page, "Lose the host")?;
+    w2.start()?;
+    await_step(reader, "w2")?;
+    // The standby deletes the old copy, because the volume has all of its files.
+    until(
+        reader,
+        "! starling volume copies shop_data | grep 'old copy'",
+    )
+    .map(drop)
+}
+
+fn rounds(reader: &Reader<'_>, page: &Page, w1: &Host, w2: &Host) -> Result<()> {
+    reader.follows(page, "Tune it")?;
     lose(reader, w1)?;
-    reader.follows(&page, "Fail over")?;
-    has_files(reader, &["first"])?;
+    reader.follows(page, "Fail over by hand")?;
+    has_files(reader, &["orders"])?;
     w1.start()?;
     remove_retired(reader, "w1")?;
-    reader.follows(&page, "Fail over automatically")?;
+    reader.follows(page, "Fail over with rounds")?;
     // Only a copy from after the primary has got its lease takes over automatically.
-    let leased = w2.dir().join("data/volumes/data/leased");
+    let leased = w2.dir().join("data/volumes/shop_data/leased");
     until(reader, &format!("test -e {}", leased.display()))?;
     await_round(reader, "w1")?;
     write(reader, "last")?;
     w2.shut_down()?;
-    reader.follows(&page, "Reboot a primary")?;
-    has_files(reader, &["first", "last"])?;
+    until(
+        reader,
+        "starling volume ls | grep 'shop_data .*shop_db on w1'",
+    )?;
+    has_files(reader, &["last", "orders"])?;
     // A copy that has changed since its last round stays, and the next guide lists it.
     for volume in fs::read_dir(w2.dir().join("data/volumes"))? {
         let file = volume?.path().join("_data/last");
         fs::set_permissions(&file, file.metadata()?.permissions())?;
     }
-    w2.start()?;
-    page.finish()
+    w2.start()
 }
 
 fn choosing_a_copy(reader: &mut Reader<'_>) -> Result<()> {
-    let page = Page::read("docs/guides/go-back.md")?;
+    let page = Page::read("docs/guides/go-back.md")?.starting_at("List the copies of a volume")?;
     let destination = reader.dir().join("backups");
     fs::create_dir(&destination)?;
     reader.sh(&format!(
-        "echo correct horse battery staple | starling volume backup target set {} --passphrase-file -
-        starling volume backup create data",
+        "echo correct horse battery staple | starling volume backup target set {} --passphrase-file -",
         destination.display()
     ))?;
-    let backup = reader.sh("starling volume copies -q data | grep backup:")?;
-    reader.stand_in(BACKUP, backup.trim());
+    let backup = until(reader, "starling volume copies -q shop_data | grep backup:")?;
+    reader.stand_in(BACKUP, backup);
     write(reader, "migrated")?;
-    reader.follows(&page, "List the copies")?;
-    let printed = reader.follows(&page, "Use one")?;
-    has_files(reader, &["first", "last"])?;
+    reader.follows(&page, "List the copies of a volume")?;
+    let printed = reader.follows(&page, "Use one copy")?;
+    has_files(reader, &["last", "orders"])?;
     let replaced = printed.split_whitespace().last().context("no output")?;
     reader.stand_in("w1:8h3n5p0w", replaced);
-    reader.follows(&page, "Go back")?;
-    has_files(reader, &["first", "last", "migrated"])?;
+    reader.follows(&page, "Undo it")?;
+    has_files(reader, &["last", "migrated", "orders"])?;
     page.finish()
 }
 
 fn lost_host(reader: &Reader<'_>, host: &Host) -> Result<()> {
     let page = Page::read("docs/guides/lost-host.md")?;
-    reader.sh("starling service update -d --label-rm starling.standby db")?;
-    until(reader, "! starling volume copies -q data | grep standby")?;
+    reader.sh("starling service update -d --label-rm starling.standby shop_db")?;
+    until(
+        reader,
+        "! starling volume copies -q shop_data | grep standby",
+    )?;
     lose(reader, host)?;
     reader.follows(&page, "See what waits")?;
     reader.follows(&page, "Bring the data back")?;
-    has_files(reader, &["first", "last"])?;
+    has_files(reader, &["last", "orders"])?;
     reader.follows(&page, "Remove the host")?;
     page.finish()
 }

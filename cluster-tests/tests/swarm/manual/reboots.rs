@@ -8,6 +8,7 @@ use cluster_tests::hosts::{Cluster, eventually};
 use test_support::DEADLINE;
 
 use super::operations::{reader, until};
+use super::operations_volumes::{has_files, start_shop};
 use crate::backup::has;
 
 #[test]
@@ -19,17 +20,13 @@ fn the_guide_on_reboots_shows_what_its_commands_print() -> Result<()> {
     let cluster = hosts
         .host_args("w2", &["--reboot-command", "exit 3"])
         .start()?;
-    let (page, reader) = (Page::read("docs/guides/maintenance.md")?, reader(&cluster)?);
+    let page = Page::read("docs/guides/maintenance.md")?.before("Take a host out of service")?;
+    let mut reader = reader(&cluster)?;
     reader.sh("starling swarm update --dispatcher-heartbeat 10s
         starling node drain m1 w2
-        starling service create -d --name web --init busybox sleep 100000
-        starling service create -d --name db --init --label starling.standby=every=5s --mount source=data,target=/data busybox sleep 100000")?;
-    until(
-        &reader,
-        "starling service exec web.1 true && starling service exec db.1 touch /data/kept",
-    )?;
-    reader.sh("starling node activate w2")?;
-    until(&reader, "starling volume copies data | grep w2:standby")?;
+        starling service create -d --name web --init busybox sleep 100000")?;
+    until(&reader, "starling service exec web.1 true")?;
+    start_shop(&mut reader)?;
     let rebooted = obey_during(&cluster, || {
         reader.completes(page)?;
         let m1 = cluster.host("m1");
@@ -55,7 +52,7 @@ fn the_guide_on_reboots_shows_what_its_commands_print() -> Result<()> {
         m1.exec(&["touch", "/run/reboot-required"])?;
         reader.sh("starling node reboot --window '* * * * *' --accept-pause")?;
         until(&reader, "starling node reboot --status | grep 'm1: done'")?;
-        until(&reader, "starling service exec db.1 cat /data/kept")
+        has_files(&reader, &["first"])
     })?;
     ensure!(rebooted == ["w1", "m1"], "{rebooted:?}");
     cluster.take_down()

@@ -1,34 +1,36 @@
-//! Follows the guides on what-if and on tests of backups.
+//! Follows the guides on what-if, on tests of backups, and on commands and jobs.
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::manual::{Page, REPOSITORY, Reader};
 use cluster_tests::hosts::scrape::{self, Scrape};
 use cluster_tests::hosts::{Cluster, eventually};
 use cluster_tests::moves::is_installed;
+use serde_json::json;
 use test_support::{DEADLINE, not_checked};
 
 use super::operations::{reader, until};
+use super::overrides;
 use crate::backup::has;
-
-/// The image is local, and no registry is asked for it.
-const DEPLOY: (&str, &str) = ("stack deploy -c", "stack deploy --resolve-image never -c");
 
 #[test]
 fn what_if_names_the_remedy_and_a_dry_run_what_gets_worse() -> Result<()> {
     let cluster = Cluster::builder().managers(3).start()?;
     let (page, mut reader) = (Page::read("docs/guides/what-if.md")?, reader(&cluster)?);
-    reader.stand_in(DEPLOY.0, DEPLOY.1);
+    overrides(&mut reader, json!({"db": {}, "web": {}}))?;
     // A follower forwards the queries.
     reader.host = "m2".into();
-    reader.sh("starling swarm update --dispatcher-heartbeat 20s; mkdir empty; tar -c empty | starling volume import --node m1 shop_data")?;
+    reader.sh("starling swarm update --dispatcher-heartbeat 20s; mkdir empty
+        tar -c empty | starling volume import --label com.docker.stack.namespace=shop --node m1 shop_data
+        tar -c empty | starling volume import --label com.docker.stack.namespace=blog --node m2 blog_data")?;
     reader.follows(&page, "Ask")?;
+    reader.follows(&page, "Find what is unprotected")?;
     reader.sh("status=0; starling swarm what-if --strict || status=$?; test $status = 3")?;
     has(
         &cluster.host("m1").cli_refuses("swarm what-if m9", &[])?,
         "m9",
     )?;
     reader.follows(&page, "Follow the advice")?;
-    reader.sh("starling stack deploy -c compose.yaml --dry-run --strict shop")?;
+    reader.sh("starling stack deploy --dry-run --strict shop")?;
     reader.follows(&page, "Catch a deploy that makes it worse")?;
     page.finish()?;
     cluster.take_down()
@@ -48,10 +50,12 @@ fn a_backup_is_restored_tested_held_and_deleted() -> Result<()> {
         cluster.host("m1"),
         cluster.dir().join("backups").display().to_string(),
     );
-    reader.stand_in(DEPLOY.0, DEPLOY.1);
+    overrides(&mut reader, json!({"db": {}}))?;
+    // The test counts the backups, so no scheduled one may come between its own.
+    reader.stand_in("--detach=false", "--detach=false --backup-every 1h");
     reader.sh("starling swarm update --dispatcher-heartbeat 20s")?;
     reader.sh(&format!("starling node drain m1; mkdir {destination}; echo correct horse battery staple | starling backup set {destination} --passphrase-file -"))?;
-    reader.follows(&page, "Name a command")?;
+    reader.follows_until(&page, "See the result")?;
     until(
         &reader,
         "starling service exec shop_db.1 grep 42 /data/tables/orders",
@@ -115,7 +119,7 @@ fn a_backup_is_restored_tested_held_and_deleted() -> Result<()> {
 }
 
 #[test]
-fn a_migration_a_console_and_a_local_client_reach_the_database() -> Result<()> {
+fn a_migration_a_local_client_and_a_scheduled_job_reach_the_database() -> Result<()> {
     if !is_installed() {
         not_checked("postgresql", "install Debian's package postgresql");
         return Ok(());
@@ -135,8 +139,9 @@ fn a_migration_a_console_and_a_local_client_reach_the_database() -> Result<()> {
     )?;
     let refusal = reader.sh("! starling compose -p shop run web true")?;
     has(&refusal, "starling service run shop_web COMMAND")?;
-    reader.completes(page)?;
+    reader.follows_until(&page, "Run a job on a schedule")?;
     ensure!(reader.sh("starling stack history -q shop")?.trim() == "1");
+    reader.completes(page)?;
     cluster.take_down()
 }
 

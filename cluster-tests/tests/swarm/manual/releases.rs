@@ -4,56 +4,72 @@ use std::fs;
 
 use anyhow::Result;
 use cluster_tests::hosts::Cluster;
-use cluster_tests::hosts::manual::Page;
+use cluster_tests::hosts::manual::{Page, Reader};
 use cluster_tests::hosts::webhook::Webhook;
 use serde_json::json;
 
-use super::{build_shop, quick_reader};
+use super::{build_shop, overrides, quick_reader};
 use crate::backup::has;
 
 #[test]
 fn stacks_and_bad_releases() -> Result<()> {
     let cluster = Cluster::builder().start()?;
-    let reader = quick_reader(&cluster)?;
-    reader.completes(Page::read("docs/guides/stacks.md")?)?;
-    reader.completes(Page::read("docs/guides/stacks.md")?)?;
+    let (mut reader, page) = (Reader::new(&cluster)?, Page::read("docs/guides/stacks.md")?);
+    overrides(&mut reader, json!({"web": {}}))?;
+    reader.follows_until(&page, "Rename a service")?;
+    reader.sh("sed -i s/web/app/ test.yaml")?;
+    reader.completes(page)?;
     cluster.take_down()
+}
+
+/// A reader with the pipeline's Dockerfile and a destination for backups. The shop's image stands in for the database's.
+fn reader_with_checkout(cluster: &Cluster) -> Result<Reader<'_>> {
+    let mut reader = Reader::new(cluster)?;
+    let db = json!({"image": "db", "build": ".", "stop_signal": "SIGKILL"});
+    overrides(&mut reader, json!({"web": {}, "db": db}))?;
+    let stacks = Page::read("docs/guides/stacks.md")?;
+    let dockerfile = stacks.file("Describe the application", "dockerfile")?;
+    fs::write(reader.dir().join("Dockerfile"), dockerfile)?;
+    reader.sh("echo Welcome >index.html; mkdir backups; echo backups >.dockerignore
+        echo correct horse battery >pass; starling volume backup target set $PWD/backups --passphrase-file pass")?;
+    Ok(reader)
 }
 
 #[test]
 fn staging() -> Result<()> {
     let cluster = Cluster::builder().start()?;
-    let reader = quick_reader(&cluster)?;
-    let stacks = Page::read("docs/guides/stacks.md")?;
-    let dockerfile = stacks.file("Describe the application", "dockerfile")?;
-    fs::write(reader.dir().join("Dockerfile"), dockerfile)?;
-    reader.sh("echo Welcome >index.html")?;
-    reader.completes(Page::read("docs/guides/pipeline.md")?)?;
+    let reader = reader_with_checkout(&cluster)?;
+    reader
+        .completes(Page::read("docs/guides/pipeline.md")?.before("Create the pipeline's users")?)?;
+    let printed = reader.sh("echo Hello >index.html
+        DB_PASSWORD=apples starling stack deploy --build --atomic staging >/dev/null
+        DB_PASSWORD=pears starling stack deploy --atomic prod
+        starling service exec prod_web cat /www/index.html")?;
+    has(
+        &printed,
+        "prod_web: the service keeps its image, because shop:latest on this manager was built by a deploy of stack staging",
+    )?;
+    has(&printed, "Welcome")?;
     cluster.take_down()
 }
 
 #[test]
 fn a_pipeline_with_previews_staging_and_production() -> Result<()> {
     let cluster = Cluster::builder().start()?;
-    let mut reader = quick_reader(&cluster)?;
-    let database = "image: db\n    build: .\n    stop_signal: SIGKILL";
-    reader.stand_in("image: postgres:17", database);
-    let labels = "labels: {starling.backup";
-    let quick = format!("update_config: {{monitor: 200ms}}\n      {labels}");
-    reader.stand_in(labels, quick);
-    let dockerfile =
-        Page::read("docs/guides/stacks.md")?.file("Describe the application", "dockerfile")?;
-    fs::write(reader.dir().join("Dockerfile"), dockerfile)?;
+    let reader = reader_with_checkout(&cluster)?;
     let page = Page::read("docs/guides/pipeline.md")?;
+    fs::write(
+        reader.dir().join("compose.yaml"),
+        page.file("Test in staging", "yaml")?,
+    )?;
     let workflow = page.file("Add the workflow", "yaml")?;
-    reader.completes(page)?;
+    reader.completes(page.starting_at("Create the pipeline's users")?)?;
     let client = cluster
         .host("m1")
         .binary()?
         .with_file_name("starling-client");
     reader.sh(&format!(
-r#"starling tag busybox shared.invalid/busybox; echo Welcome >index.html
-           mkdir backups; echo correct horse battery >pass; starling volume backup target set $PWD/backups --passphrase-file pass
+r#"starling tag busybox shared.invalid/busybox
            mkdir client; echo 'exec {} "$@"' >client/starling; chmod +x client/starling; tar -czf client.tar.gz client"#, client.display()))?;
     let scripts = Vec::from_iter(workflow.split("run: |\n").skip(1).map(|rest| {
         Vec::from_iter(rest.lines().take_while(|line| line.starts_with("        "))).join("\n")
@@ -162,16 +178,14 @@ fn a_deployer_releases_what_staging_runs_after_a_backup() -> Result<()> {
 }
 
 #[test]
-fn updates_canaries_and_schedules() -> Result<()> {
+fn updates_and_canaries() -> Result<()> {
     let cluster = Cluster::builder().start()?;
-    let reader = quick_reader(&cluster)?;
+    let mut reader = quick_reader(&cluster)?;
+    overrides(&mut reader, json!({"web": {}}))?;
     for version in 1..=4 {
         build_shop(&reader, &format!("shop:{version}"), "Welcome")?;
     }
     reader.completes(Page::read("docs/guides/updates.md")?)?;
-    reader.completes(Page::read("docs/guides/updates.md")?)?;
-    reader.sh("starling service rm web")?;
-    reader.completes(Page::read("docs/guides/commands-and-jobs.md")?)?;
     cluster.take_down()
 }
 

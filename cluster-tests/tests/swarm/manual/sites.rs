@@ -5,10 +5,11 @@ use std::fs;
 use anyhow::Result;
 use cluster_tests::hosts::Cluster;
 use cluster_tests::hosts::manual::{Page, Reader};
-use cluster_tests::hosts::web::spare_address;
+use cluster_tests::hosts::web::{holder, spare_address};
+use serde_json::json;
 use test_support::not_checked;
 
-use super::{build_shop, follows_patiently, quick_reader, two_hosts};
+use super::{build_shop, follows_patiently, overrides, quick_reader, two_hosts};
 use crate::pebble::Pebble;
 
 /// Makes `curl` find these names on the reader's host, and gives it further settings.
@@ -31,16 +32,20 @@ fn https_and_a_floating_address() -> Result<()> {
     let pebble = Pebble::start(&cluster, manager, manager.address())?;
     let mut reader = quick_reader(&cluster)?;
     reader.stand_in("--acme-email admin@example.com", pebble.flags());
+    overrides(&mut reader, json!({"web": {}}))?;
     build_shop(&reader, "shop", "Welcome")?;
     let trust = format!("cacert = {}", pebble.root.display());
     configure_curl(&reader, &["shop.example.com", "www.example.com"], &trust)?;
-    reader.completes(Page::read("docs/guides/https.md")?)?;
+    reader.completes(Page::read("docs/guides/https.md")?.before("Get certificates by DNS")?)?;
 
     configure_curl(&reader, &[], &trust)?;
     reader.stand_in("192.0.2.10", spare_address(&cluster));
     reader.stand_in("192.0.2.2", cluster.host("w1").address());
-    let page = Page::read("docs/guides/floating-address.md")?;
+    let page = Page::read("docs/guides/floating-address.md")?.before("On rented servers")?;
     reader.follows_until(&page, "Move it")?;
+    if holder(&cluster, spare_address(&cluster))?.name() == "w1" {
+        reader.stand_in("w1", "m1");
+    }
     follows_patiently(&reader, &page, "Move it")?;
     reader.completes(page)?;
     drop(pebble);
@@ -58,7 +63,8 @@ fn other_certificates() -> Result<()> {
     fs::write(reader.dir().join("key.pem"), key)?;
     let names = ["shop.internal", "eu.example.com"];
     configure_curl(&reader, &names, "cacert = chain.pem")?;
-    reader.completes(Page::read("docs/guides/https.md")?)?;
+    reader
+        .completes(Page::read("docs/guides/https.md")?.starting_at("Use your own certificate")?)?;
     cluster.take_down()
 }
 
@@ -86,12 +92,15 @@ fn a_login_with_oauth2_proxy() -> Result<()> {
     let settings = "provider='github'\nclient_id='id'\nclient_secret='none'\ncookie_secret='0123456789abcdef0123456789abcdef'\nhtpasswd_file='/own/users'\n\
         tls_cert_file='/own/tls.pem'\ntls_key_file='/own/tls.pem'\nhttps_address='0.0.0.0:4180'\n";
     fs::write(reader.dir().join("login.cfg"), settings)?;
+    // A directory of the project would be uploaded.
+    let own = cluster.dir().join("own");
+    fs::create_dir(&own)?;
     fs::write(
-        reader.dir().join("users"),
+        own.join("users"),
         format!("ann:{}\n", bcrypt::hash("secret", 4)?),
     )?;
     fs::write(
-        reader.dir().join("tls.pem"),
+        own.join("tls.pem"),
         pair.cert.pem() + &pair.signing_key.serialize_pem(),
     )?;
     reader.sh(r#"mkdir -p shop/www/cgi-bin; cd shop/www/cgi-bin; printf '#!/bin/sh\nprintf "Content-Type: text/plain\\r\\n\\r\\nHello, $HTTP_X_AUTH_REQUEST_USER"' >me; chmod +x me"#)?;
@@ -100,7 +109,7 @@ fn a_login_with_oauth2_proxy() -> Result<()> {
         Vec::from_iter(crate::standbys::program_directories().map(|it| format!("{it}:{it}:ro")));
     binds.extend([
         format!("{program}:/login:ro"),
-        format!("{}:/own:ro", reader.dir().display()),
+        format!("{}:/own:ro", own.display()),
     ]);
     reader.stand_in(
         "image: oauth2-proxy",

@@ -8,7 +8,7 @@ use cluster_tests::hosts::{Cluster, eventually, scrape};
 use serde_json::json;
 use test_support::DEADLINE;
 
-use super::{build_shop, quick_reader};
+use super::{build_shop, overrides, quick_reader};
 
 #[test]
 fn a_pipeline_deploys_as_a_user() -> Result<()> {
@@ -18,6 +18,7 @@ fn a_pipeline_deploys_as_a_user() -> Result<()> {
     let mut reader = quick_reader(&cluster)?;
     reader.stand_in("registry.example.com", REGISTRY);
     reader.stand_in("192.0.2.1", manager.address());
+    overrides(&mut reader, json!({"web": {}}))?;
     let image = "registry.example.com/shop:1.4.0";
     build_shop(&reader, image, "Welcome")?;
     reader.sh(&format!("starling push {image}; starling rmi {image}"))?;
@@ -35,7 +36,7 @@ fn notifications_metrics_and_the_dashboard() -> Result<()> {
     reader.stand_in("https://ntfy.sh/YOUR-TOPIC", ntfy);
     reader.stand_in("https://hc-ping.com/YOUR-CHECK", monitor.url());
 
-    let page = Page::read("docs/guides/watching.md")?;
+    let page = Page::read("docs/guides/watching.md")?.before("Open the dashboard")?;
     let shown = page.file("Read a message", "text")?;
     reader.completes(page)?;
     reader.completes(Page::read("docs/reference/monitoring.md")?)?;
@@ -54,9 +55,12 @@ fn notifications_metrics_and_the_dashboard() -> Result<()> {
 
 /// The command runs until it is interrupted.
 fn open_the_dashboard(cluster: &Cluster) -> Result<()> {
-    let (page, manager) = (Page::read("docs/guides/watching.md")?, cluster.host("m1"));
+    let (page, manager) = (
+        Page::read("docs/guides/watching.md")?.starting_at("Open the dashboard")?,
+        cluster.host("m1"),
+    );
     let binary = manager.binary()?.display().to_string();
-    for example in page.examples("Sign in")? {
+    for example in page.examples("Open the dashboard")? {
         ensure!(example.command == "starling ui", "{example:?}");
         let server = manager.run("ui", &[&binary, "-H", &manager.docker_host(), "ui"])?;
         eventually("it prints its address", DEADLINE, || {

@@ -126,10 +126,10 @@ fn encryption_begins_under_traffic_and_brings_a_worker_behind_nat_in() -> Result
 
     let (reader, page) = (
         Reader::new(&cluster)?,
-        Page::read("docs/guides/network-security.md")?,
+        Page::read("docs/guides/network-security.md")?.starting_at("Encrypt the traffic")?,
     );
     sh(worker, BLOCK)?;
-    reader.follows(&page, "What can go wrong")?;
+    reader.follows(&page, "If a port is closed")?;
     flows()?;
     sh(worker, UNBLOCK)?;
     lists(manager, "encryption-blocked", "")?;

@@ -1,4 +1,4 @@
-//! The guides about providers and load balancers, with PowerDNS, Pebble and HAProxy.
+//! The guides' sections about providers and load balancers, with PowerDNS, Pebble and HAProxy.
 
 use std::path::Path;
 
@@ -135,7 +135,9 @@ fn a_provider_moves_an_address_and_a_name_and_certifies_a_wildcard() -> Result<(
     }
     let (mut reader, page) = (
         Reader::new(&cluster)?,
-        Page::read("docs/guides/floating-address.md")?,
+        Page::read("docs/guides/floating-address.md")?
+            .starting_at("On rented servers")?
+            .before("Use a load balancer")?,
     );
     reader.host = "m2".into();
     build_shop(&reader, "shop", "Welcome")?;
@@ -155,7 +157,10 @@ fn a_provider_moves_an_address_and_a_name_and_certifies_a_wildcard() -> Result<(
             outside.address()
         ),
     );
-    reader.follows_until(&page, "What can go wrong")?;
+    reader.follows(&page, "On rented servers")?;
+    let https = Page::read("docs/guides/https.md")?.starting_at("Get certificates by DNS")?;
+    reader.completes(https.before("Use your own certificate")?)?;
+    reader.follows(&page, "Point a name at a working host")?;
     has(
         &second.cli_words("provider test dns", &[])?,
         "_starling-test.example.com was written and removed",
@@ -243,7 +248,7 @@ fn behind_haproxy_tasks_see_their_clients_and_a_shutdown_fails_no_request() -> R
     join(&cluster, "w1", "worker")?;
     let (mut reader, page) = (
         Reader::new(&cluster)?,
-        Page::read("docs/guides/floating-address.md")?,
+        Page::read("docs/guides/floating-address.md")?.starting_at("Use a load balancer")?,
     );
     for (shown, host) in [
         ("192.0.2.100", front),
@@ -252,7 +257,7 @@ fn behind_haproxy_tasks_see_their_clients_and_a_shutdown_fails_no_request() -> R
     ] {
         reader.stand_in(shown, host.address());
     }
-    reader.follows(&page, "Set it up")?;
+    reader.follows(&page, "Use a load balancer")?;
     let browser = Browser {
         cluster: &cluster,
         address: front.address().into(),

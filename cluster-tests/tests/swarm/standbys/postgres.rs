@@ -9,8 +9,8 @@ use cluster_tests::hosts::eventually;
 use cluster_tests::hosts::registries::sh;
 use test_support::DEADLINE;
 
+use super::REPOSITORY;
 use super::hosts::{Swarm, separate};
-use super::{REPOSITORY, examples};
 
 const STACK: &str = "postgres-replication.yaml";
 const CLIENT: &str = r#"
@@ -66,7 +66,12 @@ fn synchronous_replication_loses_no_acknowledged_row() -> Result<()> {
             )
         })
     };
-    let examples = examples("postgres-replication", "sh")?;
+    let page = fs::read_to_string(format!(
+        "{REPOSITORY}/docs/reference/postgres-replication.md"
+    ))?;
+    let blocks = page.split("```").skip(1).step_by(2);
+    let examples =
+        Vec::from_iter(blocks.filter_map(|it| Some(it.strip_prefix("sh")?.trim().to_owned())));
     run(&examples[0])?;
     let flags = "--constraint node.hostname==w3 --network pg_default --secret pg-password -u root postgres:17";
     swarm.create("client", flags, CLIENT)?;

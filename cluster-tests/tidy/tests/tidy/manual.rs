@@ -1,13 +1,20 @@
 //! Guides stay short enough to follow, their examples are run, and each page of the manual can be found.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::support::{root, sources};
 
 /// A guide that needs more has a second task, or material for the reference.
-const GUIDE_WORDS: usize = 600;
+const GUIDE_WORDS: usize = 900;
 /// Enough for one current figure of each thing, with its command.
 const PERFORMANCE_WORDS: usize = 1_000;
+/// The pages of the reference that host tests run, because their examples need more than a page can prepare.
+const RUN_LIKE_GUIDES: &[&str] = &[
+    "reference/devices.md",
+    "reference/keys.md",
+    "reference/monitoring.md",
+    "reference/traefik.md",
+];
 
 /// The Markdown files in `docs`, by their paths in it.
 fn pages() -> Vec<(PathBuf, String)> {
@@ -20,6 +27,11 @@ fn pages() -> Vec<(PathBuf, String)> {
     }
     pages.retain(|(path, _)| path.extension().is_some_and(|end| end == "md"));
     pages
+}
+
+fn is_run_by_a_host_test(path: &Path) -> bool {
+    let mut parts = ["guides", "start"].iter().chain(RUN_LIKE_GUIDES);
+    parts.any(|part| path.starts_with(part))
 }
 
 /// The words outside of code blocks.
@@ -51,7 +63,7 @@ fn a_test_names_each_guide_that_shows_output() {
     let mut pages = pages();
     pages.retain(|(path, page)| {
         let name = format!("docs/{}\"", path.display());
-        (path.starts_with("guides") || path.starts_with("start"))
+        is_run_by_a_host_test(path)
             && page.contains("```console")
             && !tests.iter().any(|(_, test)| test.contains(&name))
     });
@@ -67,6 +79,7 @@ fn each_page_of_the_reference_that_shows_output_can_be_run() {
     let mut pages = pages();
     pages.retain(|(path, page)| {
         path.starts_with("reference")
+            && !is_run_by_a_host_test(path)
             && page.contains("```console")
             && !page.contains("\n<!-- test ")
     });

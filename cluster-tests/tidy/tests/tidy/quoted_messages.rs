@@ -6,21 +6,27 @@ use crate::support::{root, sources};
 const PLACEHOLDERS: &[&str] = &[
     "ADDRESS", "ID", "IMAGE", "N", "NAME", "NODE", "SERVICE", "URL", "VOLUME",
 ];
-/// The guides whose last section lists messages, each at the beginning of an item.
-const GUIDES: &[&str] = &[
-    "autolock",
-    "certificates",
-    "change-address",
-    "choosing-a-copy",
-    "firewall",
-    "host-drill",
-    "lost-host",
-    "moving-volumes",
-    "nodes",
-    "reboot",
-    "recover-managers",
-    "standbys",
-    "virtual-machines",
+/// The pages whose last section lists messages, each at the beginning of an item.
+const PAGES: &[&str] = &[
+    "guides/backup.md",
+    "guides/commands-and-jobs.md",
+    "guides/go-back.md",
+    "guides/https.md",
+    "guides/lost-host.md",
+    "guides/maintenance.md",
+    "guides/migrating.md",
+    "guides/network-security.md",
+    "guides/nodes.md",
+    "guides/pipeline.md",
+    "guides/recover-managers.md",
+    "guides/stacks.md",
+    "guides/standbys.md",
+    "guides/test-backups.md",
+    "guides/updates.md",
+    "guides/watching.md",
+    "guides/what-if.md",
+    "reference/keys.md",
+    "reference/virtual-machines.md",
 ];
 
 /// The lines of the product that have a string, with each string on one line. Comments and tests do not count.
@@ -82,10 +88,10 @@ fn a_message_fits_only_a_string_with_all_its_words() {
 fn the_product_has_each_message_that_the_manual_explains() {
     let read = |page: &str| std::fs::read_to_string(root().join("docs").join(page)).expect(page);
     let mut texts = vec![("messages", read("reference/messages.md"))];
-    for guide in GUIDES {
-        let page = read(&format!("guides/{guide}.md"));
-        let (_, section) = page.split_once("## What can go wrong").expect(guide);
-        texts.push((guide, section.into()));
+    for path in PAGES {
+        let page = read(path);
+        let (_, section) = page.split_once("## What can go wrong").expect(path);
+        texts.push((path, section.into()));
     }
     let (product, mut missing) = (product_lines(), Vec::new());
     for (page, text) in &texts {

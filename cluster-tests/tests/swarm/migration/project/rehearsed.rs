@@ -313,8 +313,8 @@ impl Move<'_> {
             "debian:13",
             format!("--network none {mounts}{REGISTRY}/db:1"),
         );
-        let page = Page::read("docs/guides/migrating.md")?;
-        self.reader.follows(&page, "A Compose project")?;
+        let page = Page::read("docs/guides/migrating.md")?.starting_at("Return to Docker")?;
+        self.reader.follows(&page, "Return a Compose project")?;
         page.finish()?;
         let read = self.docker(
             "docker exec shop-db-1 sh -c 'cat /data/dump; stat -c %u:%a /data; tail -c4 /data/sparse'

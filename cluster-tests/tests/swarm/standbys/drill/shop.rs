@@ -1,4 +1,4 @@
-//! The guide's stack on three managers, each with one role.
+//! The stack of `docs/reference/outages.md` on three managers, each with one role.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -15,11 +15,32 @@ use serde_json::json;
 use test_support::DEADLINE;
 
 use crate::rented::cloud::{self, Cloud};
+use crate::standbys::REPOSITORY;
 use crate::standbys::hosts::{Swarm, has_provider, program_directories};
-use crate::standbys::{REPOSITORY, examples};
 
 pub(super) const DATABASE: &str = "shop_data";
 pub(super) const UPLOADS: &str = "shop_uploads";
+const COMPOSE: &str = r#"services:
+  web:
+    image: shop
+    environment: {PGHOST: db, PGUSER: postgres, PGPASSWORD: "${PASSWORD:?}"}
+    volumes: ["uploads:/uploads"]
+    deploy:
+      replicas: 2
+      labels:
+        starling.route: https://shop.internal,port=8000
+        starling.standby: every=5s,failover=auto
+  db:
+    image: postgres:17
+    environment: {POSTGRES_PASSWORD: "${PASSWORD:?}"}
+    volumes: ["data:/var/lib/postgresql/data"]
+    deploy:
+      labels:
+        starling.standby: every=5s,failover=auto
+volumes:
+  data:
+  uploads:
+"#;
 
 pub(super) fn has_driver() -> bool {
     Path::new("/usr/lib/python3/dist-packages/psycopg2").exists()
@@ -55,12 +76,12 @@ impl<'a> Shop<'a> {
             true => add_link(cluster)?,
             false => spare_address(cluster),
         };
-        for line in examples("host-drill", "sh")?[0].lines() {
-            let line = line.replace("deploy", "deploy -c compose.yaml -c binds.yaml");
-            let line = match has_provider() && line.contains("address add") {
-                true => Cloud::unreliable(cluster)?.script(),
-                false => line.replace("192.0.2.10", &address.to_string()),
-            };
+        let deploy = "starling stack deploy -c compose.yaml -c binds.yaml shop".to_owned();
+        let add_address = match has_provider() {
+            true => Cloud::unreliable(cluster)?.script(),
+            false => format!("starling address add {address}/24"),
+        };
+        for line in [deploy, add_address] {
             let line = format!("export PASSWORD=drill; {line}");
             eventually(&line, DEADLINE, || sh(leader, &line))?;
         }
@@ -153,14 +174,14 @@ pub(super) fn plug(cluster: &Cluster, host: &Host, state: &str) -> Result<()> {
     cluster.in_outside_network(|| ip(&format!("link set front-{} {state}", host.name())))
 }
 
-/// The guide's file, and one that runs this machine's programs. That saves importing 70 MB on each host.
+/// The stack's file, and one that runs this machine's programs. That saves importing 70 MB on each host.
 fn write_files(host: &Host) -> Result<()> {
     let binds = Vec::from_iter(program_directories().map(|it| format!("{it}:{it}:ro")));
     let program = fs::read_to_string(format!("{REPOSITORY}/scripts/lib/shop.py"))?;
     let web = json!({"volumes": binds, "command": ["/usr/bin/python3", "-c", program]});
     let binds = json!({"services": {"web": web, "db": {"volumes": binds}}});
     fs::write(host.dir().join("binds.yaml"), binds.to_string())?;
-    let mut compose = examples("host-drill", "yaml")?.remove(0);
+    let mut compose = COMPOSE.to_owned();
     if let Ok(mode) = std::env::var("STARLING_SYNC") {
         compose = compose.replace("every=5s", &format!("sync={mode}"));
     }
