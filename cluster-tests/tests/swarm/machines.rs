@@ -50,8 +50,7 @@ impl Operator<'_> {
 
     /// Checks that the script ends with this code and prints these texts in this order, and returns its output.
     fn ends(&self, code: i32, script: &str, texts: &[&str]) -> Result<String> {
-        // One deploy builds an image, and waits while a database initializes with a synchronous standby.
-        self.ends_within(3 * DEADLINE, code, script, texts)
+        self.ends_within(DEADLINE, code, script, texts)
     }
 
     fn ends_within(

@@ -27,6 +27,9 @@ const MACHINES: &str = "Make a swarm";
 const SETUP: &str = "Start and protect the site";
 /// The guide's promise.
 const MOST_COMMANDS: usize = 8;
+/// The limit of the first deploy. It alone pulls the images and waits while PostgreSQL initializes its data on a volume
+/// with a synchronous standby, which takes 30 to 70 s on a busy machine.
+const FIRST_DEPLOY: Duration = Duration::from_secs(180);
 /// The pause before each look at the site or the claim, which starts several processes.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -209,9 +212,13 @@ impl Reader<'_> {
 
     /// Runs a command of the guide once, compares its output with the guide's, and returns it.
     fn types(&self, example: &Example, code: i32) -> Result<String> {
+        self.types_within(DEADLINE, example, code)
+    }
+
+    fn types_within(&self, limit: Duration, example: &Example, code: i32) -> Result<String> {
         let (begin, line) = (Instant::now(), &example.command);
         let script = format!("cd site; {}", self.adapted(line));
-        let said = self.as_shown(&self.operator.ends(code, &script, &[])?);
+        let said = self.as_shown(&self.operator.ends_within(limit, code, &script, &[])?);
         println!("$ {line}    # {:.1?}\n{said}", begin.elapsed());
         example.check(&said, Placement::Any)?;
         Ok(said)
@@ -242,7 +249,9 @@ impl Reader<'_> {
         if self.browser.address == cloud::ADDRESS {
             setup.splice(..1, rented);
         }
-        self.types_all(&setup).map(drop)
+        let (deploy, settings) = setup.split_last().context("no commands")?;
+        self.types_all(settings)?;
+        self.types_within(FIRST_DEPLOY, deploy, 0).map(drop)
     }
 
     /// Creates the official images and the bucket. Pushing needs a daemon, which keeps no image.
