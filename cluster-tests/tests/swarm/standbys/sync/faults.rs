@@ -404,7 +404,7 @@ fn a_standby_that_keeps_failing_is_replaced_for_writers_that_wait() -> Result<()
     failing.kill_daemon()?;
     sh(failing, "chattr -R +i data/standbys")?;
     failing.start()?;
-    db.shows("swarm doctor", "its writers may wait")?;
+    db.shows("swarm doctor", "its writers wait")?;
     db.0.claim("data", "it is replaced", &|it| {
         it["Standbys"]["Members"][0]["Host"] != failing.name()
     })?;
