@@ -121,6 +121,7 @@ fn a_new_swarm_is_held_and_a_late_hold_is_a_problem_that_replaces_no_task() -> R
     )?;
 
     change(manager, &held)?;
+    shows(manager, "swarm end-hold", "node w1 runs version 0.6.0")?;
     shows(manager, "info", "this manager cannot return to 0.6.0")?;
     shows(manager, "swarm doctor", "hold-version is set on m1")?;
     cluster.take_down()

@@ -4,20 +4,21 @@ use api_types::starling::{Problem, ProblemList};
 use api_types::swarm::Node;
 use client::{Error, Result};
 use console::session::{Session, object};
-use notation::reason::Code;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 pub(super) const HELP: &str = "\
 The daemon's setting hold-version keeps a host at an earlier version's formats, so that it can return to that version.
 This command ends the hold on all nodes, without restarting anything. Afterwards, no host can be downgraded, and the
-setting has no effect. All nodes must be ready. The command can be repeated.
+setting has no effect. All nodes must be upgraded and ready. The command can be repeated.
 
 Example:
   starling swarm end-hold";
 
 /// The kinds of problems that list held nodes.
 const KINDS: [&str; 2] = ["version-held", "hold-ineffective"];
+/// The major and minor number of the first version that knows the request.
+const FIRST_VERSION: [u32; 2] = [0, 7];
 /// How long the nodes get to report their new features.
 const REPORT_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(250);
@@ -25,6 +26,11 @@ const POLL: Duration = Duration::from_millis(250);
 async fn hold(session: &Session) -> Result<Option<Problem>> {
     let list: ProblemList = session.client.get("/swarm/problems", &[]).await?;
     Ok((list.problems.into_iter()).find(|it| KINDS.contains(&it.kind.as_str())))
+}
+
+fn can_end_hold(node: &Node) -> bool {
+    let version = node.description.engine.engine_version.split('.');
+    Vec::from_iter(version.map_while(|it| it.parse::<u32>().ok()))[..] >= FIRST_VERSION[..]
 }
 
 pub(super) async fn end(session: &mut Session) -> Result<()> {
@@ -39,24 +45,23 @@ pub(super) async fn end(session: &mut Session) -> Result<()> {
             "node {host} is not ready, so the hold stays: wait for it, or remove it with 'starling node rm {host}'"
         )));
     }
+    if let Some(old) = nodes.iter().find(|it| !can_end_hold(it)) {
+        return Err(Error::Failed(format!(
+            "node {} runs version {}, so the hold stays: upgrade it first",
+            old.description.hostname, old.description.engine.engine_version
+        )));
+    }
     // The last manager changes the log's format, so all can still return if a worker fails.
     nodes.sort_by_key(|it| it.manager_status.is_some());
     for node in &nodes {
         let path = object("/nodes", &node.id, "/engine/hold/end")?;
-        match session.client.post(&path, &[], None::<&()>).await {
-            Ok(_) => {}
-            // A version without this route has no hold either.
-            Err(Error::Api {
-                code: Some(Code::NoSuchRoute),
-                ..
-            }) => {}
-            Err(error) => {
-                return Err(Error::Failed(format!(
-                    "cannot end the hold of node {}: {error}\nRepeat the command to continue.",
-                    node.description.hostname
-                )));
-            }
-        }
+        let ended = session.client.post(&path, &[], None::<&()>).await;
+        ended.map_err(|error| {
+            Error::Failed(format!(
+                "cannot end the hold of node {}: {error}\nRepeat the command to continue.",
+                node.description.hostname
+            ))
+        })?;
     }
     let began = Instant::now();
     while let Some(left) = hold(session).await? {
