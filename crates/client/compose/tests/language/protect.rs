@@ -263,7 +263,6 @@ fn what_cannot_be_protected_or_cannot_work_is_refused_with_a_cure() {
     for (settings, cure) in [
         ("volumes: [/srv/db:/db]", "Write `db-data:/db`"),
         ("volumes: [bound:/db]", "remove its driver_opts"),
-        ("volumes: [mislabelled:/db]", "remove its driver_opts"),
         ("volumes: [plugin:/db]", "remove its driver and"),
         (
             "volumes: [named:/db], deploy: {mode: global}",
@@ -302,8 +301,11 @@ fn what_cannot_be_protected_or_cannot_work_is_refused_with_a_cure() {
         "db: {image: i, volumes: [/srv/db:/db], deploy: {labels: {starling.mounts.shared: /db}}}";
     swarm.deploy(shared, "--protect").unwrap();
     assert_eq!(swarm.mounts("db"), ["/db /srv/db"]);
-    let needs_no_claim = service("db", "share:/db, logs:/logs");
-    (Swarm::with(&[]).deploy(&needs_no_claim, "--protect")).unwrap();
+    let needs_no_claim = service("db", "share:/db, logs:/logs, mislabelled:/files");
+    let mut swarm = Swarm::with(&[]);
+    swarm.deploy(&needs_no_claim, "--protect").unwrap();
+    let said = &swarm.said;
+    assert!(said.contains("`starling.mounts.shared: /files`"), "{said}");
 }
 
 #[test]

@@ -103,9 +103,14 @@ impl<'a> VolumeMount<'a> {
         }
     }
 
+    /// Whether its type is a file system that several hosts mount at once.
+    pub fn has_network_type(self) -> bool {
+        NETWORK_FILE_SYSTEMS.contains(&self.option("type"))
+    }
+
     /// The kernel ignores the type of a bind.
     fn is_on_network(self) -> bool {
-        NETWORK_FILE_SYSTEMS.contains(&self.option("type")) && !self.is_bound()
+        self.has_network_type() && !self.is_bound()
     }
 
     fn lasts_one_task(self) -> bool {

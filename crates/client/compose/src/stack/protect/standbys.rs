@@ -63,6 +63,15 @@ fn is_claimable(work: &mut Work<'_>, spec: &ServiceSpec, mount: &Mount) -> bool 
         return false;
     }
     let volume = volume_of(mount);
+    if volume.has_network_type() {
+        // 0.6.0 accepts this bind, and its directory may well be a share.
+        let text = format!(
+            "volume {} binds a directory of its host, whatever its type says, so it is not protected: if each host mounts the same share there, write `{SHARED_MOUNTS_LABEL}: {}` below deploy.labels",
+            mount.source, mount.target
+        );
+        work.warn(spec, "volumes", text);
+        return false;
+    }
     let is_shared = !mount.source.contains(".Task.Slot");
     let (why, cure) = if !volume.option("device").is_empty() {
         ("has a device of its host", "remove its driver_opts")
