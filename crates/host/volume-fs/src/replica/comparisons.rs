@@ -95,6 +95,11 @@ impl Comparisons {
         outcome
     }
 
+    /// Whether the server of the latest connection knows comparisons.
+    pub fn are_known(&self) -> bool {
+        lock(&self.state).is_known
+    }
+
     /// Notes a sign of life, and returns the comparison that a caller is waiting for.
     pub(super) fn heard(&self) -> Option<Wanted> {
         let mut state = lock(&self.state);

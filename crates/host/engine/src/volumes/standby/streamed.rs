@@ -39,7 +39,7 @@ const COMPARED_ROUND: u64 = 5;
 /// How long a takeover looks for damage. The service is down meanwhile.
 const CHECK_LIMIT: Duration = Duration::from_secs(2);
 /// The same for a move, which has compared all of the copy shortly before.
-pub(super) const MOVE_CHECK_LIMIT: Duration = Duration::from_millis(100);
+const MOVE_CHECK_LIMIT: Duration = Duration::from_millis(100);
 
 /// The last connection of a volume, and its state.
 pub(super) struct Stream {
@@ -79,8 +79,20 @@ impl Standbys {
         self.end_streams_within(directory, CHECK_LIMIT)
     }
 
-    /// As [`Standbys::end_streams`], but it looks for damage only for this long.
-    pub(super) fn end_streams_within(&self, directory: &Path, limit: Duration) -> io::Result<()> {
+    /// As [`Standbys::end_streams`], for a move. That has compared the copy, unless a server is too old for comparisons.
+    pub(super) fn end_streams_for_move(&self, directory: &Path) -> io::Result<()> {
+        let is_compared = (lock(&self.streams).iter())
+            .filter(|((copy, _), _)| copy == directory)
+            .all(|(_, stream)| stream.comparisons.are_known());
+        let limit = if is_compared {
+            MOVE_CHECK_LIMIT
+        } else {
+            CHECK_LIMIT
+        };
+        self.end_streams_within(directory, limit)
+    }
+
+    fn end_streams_within(&self, directory: &Path, limit: Duration) -> io::Result<()> {
         let (mut replicas, next) = (self.disconnect(directory)?, directory.join(NEXT));
         if next.try_exists()? {
             for entry in std::fs::read_dir(&next)? {

@@ -262,7 +262,7 @@ impl Engine {
                         read_for(directory, &record, limit)?;
                     }
                 } else {
-                    standbys.end_streams_within(directory, super::streamed::MOVE_CHECK_LIMIT)?;
+                    standbys.end_streams_for_move(directory)?;
                 }
                 build_in_steps(directory, &record, false, step)?;
             }
