@@ -7,6 +7,7 @@ use crate::{Error, Result};
 use rustic_core::repofile::BlobType;
 use rustic_core::{FileType, Id};
 use serde::{Deserialize, Serialize};
+use std::time::{Duration, Instant};
 use zstd::bulk::{Compressor, Decompressor};
 
 /// The size at which a pack is full, and is written.
@@ -15,6 +16,8 @@ const PACK_BYTES: usize = 16 << 20;
 const TREE_PACK_BYTES: usize = 4 << 20;
 /// The number of blobs at which a pack or an index is full. It keeps an index below restic's limit of 8 MiB.
 const MAX_BLOBS: usize = 20_000;
+/// How long written packs may wait for an index. After an interruption, the next backup uploads only those again.
+const INDEX_PERIOD: Duration = Duration::from_secs(5 * 60);
 /// The bytes of a pack besides its blobs and their entries: the header's nonce, its MAC and its length.
 const PACK_OVERHEAD: u64 = 16 + 16 + 4;
 /// The bytes of an entry in a pack's header. That of a compressed blob has four more.
@@ -187,6 +190,7 @@ pub(super) struct Writer<'a> {
     index: Index,
     /// The number of blobs that `index` lists.
     listed: usize,
+    index_began: Instant,
     /// The bytes of the packs that were written.
     added: u64,
     /// The packs and indexes that were written, with their sizes.
@@ -200,6 +204,7 @@ impl Writer<'_> {
             open: Default::default(),
             index: Index::default(),
             listed: 0,
+            index_began: Instant::now(),
             added: 0,
             written: Vec::new(),
         }
@@ -232,7 +237,7 @@ impl Writer<'_> {
     pub(super) fn list(&mut self, pack: Pack) -> Result<()> {
         self.listed += pack.blobs.len();
         self.index.packs.push(pack);
-        match self.listed >= MAX_BLOBS {
+        match self.listed >= MAX_BLOBS || self.index_began.elapsed() >= INDEX_PERIOD {
             true => self.write_index(),
             false => Ok(()),
         }
@@ -276,7 +281,7 @@ impl Writer<'_> {
 
     fn write_index(&mut self) -> Result<()> {
         let index = std::mem::take(&mut self.index);
-        self.listed = 0;
+        (self.listed, self.index_began) = (0, Instant::now());
         if !index.packs.is_empty() {
             self.write(FileType::Index, index.encode(self.session)?)?;
         }

@@ -244,6 +244,10 @@ async fn an_unreadable_file_fails_the_backup() {
     it.volume = "/proc/sys/vm".into();
     let error = it.back_up().await.unwrap_err();
     assert!(error.text.contains("cannot read /volume/"), "{error}");
+    // All of these can.
+    it.volume = "/proc/sys/kernel/random".into();
+    let error = it.back_up().await.unwrap_err();
+    assert!(error.text.contains("its size has changed"), "{error}");
     assert_eq!(it.list().await.unwrap(), []);
 }
 
