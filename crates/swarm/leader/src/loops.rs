@@ -230,6 +230,9 @@ impl Leader {
         for changes in decided.proposals {
             self.propose_decision(step, changes);
         }
+        for change in crate::volumes::copies::mark_reported(step.view) {
+            self.propose_decision(step, vec![change]);
+        }
         let moves = crate::volumes::moves::decide(step.view, step.now, step.ids);
         self.loop_state.moves_due = moves.wake;
         for change in moves.changes {

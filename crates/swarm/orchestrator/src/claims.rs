@@ -24,9 +24,7 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
             continue;
         };
         for claim in view.claims_held_by(task) {
-            if (has_marked(task, claim) || is_reported(view, claim))
-                && decided.insert(claim.volume.clone())
-            {
+            if has_marked(task, claim) && decided.insert(claim.volume.clone()) {
                 changes.push(Change::MarkClaim {
                     volume: claim.volume.clone(),
                     mark: claim.mark.clone(),
@@ -103,15 +101,6 @@ fn has_marked(task: &Task, claim: &Claim) -> bool {
     let prepared = (TaskState::Ready..=TaskState::Running).contains(&task.status.state)
         || task.status.container.is_some();
     claim.state != ClaimState::Marked && was_sent && prepared
-}
-
-/// Whether the node has reported the volume with the mark of its adopted claim, as after an import. The task that waited
-/// for the import is older than the claim, and until the claim is marked, any volume of that name would pass for it.
-fn is_reported(view: &Store, claim: &Claim) -> bool {
-    let node = view.node(&claim.node).filter(|it| it.copies.is_reported);
-    let mut copies = node.iter().flat_map(|it| it.copies.list.iter());
-    claim.state == ClaimState::Adopted
-        && copies.any(|it| it.name == claim.volume && it.mark == claim.mark.as_str())
 }
 
 /// Whether the volume is in doubt because of a copy that succeeds the node's own. A claim would end that doubt, since its

@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 10] = [
+const REGRESSION_SEEDS: [u64; 11] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -18,6 +18,7 @@ const REGRESSION_SEEDS: [u64; 10] = [
     3_296_701_038,
     3_296_701_094,
     3_296_701_341,
+    4_200_000_267,
 ];
 
 /// What the default seeds must contain.

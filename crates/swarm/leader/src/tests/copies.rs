@@ -107,6 +107,16 @@ fn unreported() -> Harness {
 }
 
 #[test]
+fn a_chosen_copy_is_marked_once_its_node_reports_the_mark_even_without_a_task() {
+    let (mut h, id, first) = reported();
+    h.scale(&id, 0);
+    h.choose("a", "chosen").unwrap();
+    assert_eq!(h.data().state, model::ClaimState::Adopted);
+    h.has("a", &[copy("chosen", &[&first.mark])]);
+    assert_eq!(h.data().state, model::ClaimState::Marked);
+}
+
+#[test]
 fn an_import_takes_the_place_of_a_lost_hosts_volume_in_one_step() {
     let (mut h, id, first) = reported();
     let refusal = h.choose("b", "import").unwrap_err().to_string();

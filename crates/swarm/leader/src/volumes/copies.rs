@@ -98,6 +98,22 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
     proposals
 }
 
+/// Marks the adopted claims whose nodes have reported the volume with the claim's mark, as after an import or a backup.
+/// Until then, any volume of that name passes for it, and its rounds would replace the standbys' copies.
+pub(crate) fn mark_reported(view: &Store) -> impl Iterator<Item = Change> {
+    let is_reported = |claim: &Claim| {
+        let node = view.node(&claim.node).filter(|it| it.copies.is_reported);
+        let mut copies = node.iter().flat_map(|it| it.copies.list.iter());
+        copies.any(|it| it.name == claim.volume && it.mark == claim.mark.as_str())
+    };
+    view.claims()
+        .filter(move |claim| claim.state == ClaimState::Adopted && is_reported(claim))
+        .map(|claim| Change::MarkClaim {
+            volume: claim.volume.clone(),
+            mark: claim.mark.clone(),
+        })
+}
+
 /// Whether a task is known to run with the claim.
 fn is_running(view: &Store, claim: &Claim) -> bool {
     let mut tasks = view.tasks_using(claim);
