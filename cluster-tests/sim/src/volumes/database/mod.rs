@@ -123,6 +123,8 @@ pub fn run(seed: u64) -> Result<Counts, Box<Failure>> {
     let hosts = world.hosts.all.iter();
     trace.extend(hosts.map(|it| format!("{} is up: {}, {:?}", it.node, it.is_up, it.disk)));
     trace.push(format!("{:?}", world.store.claim(VOLUME)));
+    let copies = world.store.copies_of(VOLUME).into_iter();
+    trace.extend(copies.map(|(node, it)| format!("{} has reported {it:?}", node.hostname())));
     let tasks = world.store.tasks();
     trace.extend(tasks.map(|it| format!("{:?} {:?} {:?}", it.node, it.desired, it.status)));
     Err(Box::new(Failure {

@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 11] = [
+const REGRESSION_SEEDS: [u64; 12] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -19,6 +19,7 @@ const REGRESSION_SEEDS: [u64; 11] = [
     3_296_701_094,
     3_296_701_341,
     4_200_000_267,
+    4_200_000_463,
 ];
 
 /// What the default seeds must contain.

@@ -65,8 +65,13 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
         let all = view.copies_of(volume);
         let claim = view.claim(volume).map(AsRef::as_ref);
         let unsettled = all.iter().copied().filter(|(_, copy)| !copy.is_settled);
+        // An import whose claim was refused succeeds all copies, but no task gets it, and it causes no doubt of its own.
+        let is_unclaimed_import = |copy: &VolumeCopy| {
+            let mut follows = copy.follows.iter();
+            copy.is_settled && claim.is_some_and(|it| follows.any(|mark| mark == it.mark.as_str()))
+        };
         let (older, open): (Vec<Held<'_>>, Vec<Held<'_>>) = unsettled.partition(|&(node, copy)| {
-            all.iter().any(|(_, other)| other.succeeds(copy))
+            (all.iter()).any(|(_, other)| other.succeeds(copy) && !is_unclaimed_import(other))
                 || claim.is_some_and(|claim| gives_way(view, (node, copy), claim))
         });
         let mut changes = Vec::from_iter(settle(volume, older));

@@ -78,6 +78,18 @@ fn a_found_copy_is_claimed_with_its_chain_and_its_ancestor_gives_way() {
 }
 
 #[test]
+fn a_newer_copy_does_not_give_way_to_an_import_that_was_never_claimed() {
+    let mut h = unreported();
+    h.start(db(1));
+    let first = h.claimed_copy();
+    h.has("b", &[]);
+    h.has("c", &[copy("newer", &[&first.mark])]);
+    assert!(h.store.is_in_doubt("data"));
+    h.has("b", &[copy("import", &[&first.mark, "newer"])]);
+    assert!(h.store.is_in_doubt("data"));
+}
+
+#[test]
 fn a_claim_from_a_backup_does_not_outweigh_an_unrelated_copy_even_if_its_task_runs() {
     let (mut h, _, first) = reported();
     let lost = h.restore(h.store.snapshot());
