@@ -49,7 +49,7 @@ impl Hosts {
             }
             Order::Discard { id, volume } => {
                 let copy = disk.sealed.remove(&(volume.clone(), id.to_string()));
-                self.check_loss("discarded", copy);
+                self.check_discard(id, copy);
             }
             Order::Retire {
                 id,

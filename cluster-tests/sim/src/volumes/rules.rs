@@ -32,6 +32,8 @@ pub(super) struct History {
     removed: Directory,
     /// The standby copies that the operator has given up by removing the label.
     unwanted: BTreeSet<StandbyId>,
+    /// The failed moves whose source had shown that it still had the volume, before a fault took that.
+    outlived: BTreeSet<MoveId>,
     /// The time of the last write to [`VOLUME`] on a host that was not overruled.
     written_at: Timestamp,
     /// The node whose report of pruning a manager has accepted, by run.
@@ -274,6 +276,26 @@ impl Hosts {
         match self.history.unwanted.contains(id) {
             true => self.note("deleted an unwanted standby", id),
             false => self.check_loss("deleted a standby", files),
+        }
+    }
+
+    /// A fault is about to take the host's volume. If it has outlived a failed move, by recording that in its chain or by a
+    /// later write, the order to discard the move's copy may be on its way, and nothing can recall it.
+    pub(super) fn note_fault_of_disk(&mut self, host: usize) {
+        let Some(own) = self.all[host].disk.volumes.get(VOLUME) else {
+            return;
+        };
+        for ((_, id), copy) in self.all.iter().flat_map(|it| &it.disk.sealed) {
+            let has_all = (copy.writes.iter()).all(|(run, last)| own.writes.get(run) >= Some(last));
+            if has_all && (own.follows.contains(id) || own.written > copy.written) {
+                self.history.outlived.insert(id.as_str().into());
+            }
+        }
+    }
+
+    pub(super) fn check_discard(&mut self, id: &MoveId, files: Option<Directory>) {
+        if !self.history.outlived.contains(id) {
+            self.check_loss("discarded", files);
         }
     }
 

@@ -252,6 +252,9 @@ impl World {
     /// The disk of one host at a time returns errors, until it is repaired with its files.
     pub(super) fn set_disk(&mut self, host: usize, is_dead: bool) {
         if !is_dead || self.hosts.all.iter().all(|it| !it.disk.is_dead) {
+            if is_dead {
+                self.hosts.note_fault_of_disk(host);
+            }
             let (disk, agent) = (&mut self.hosts[host].disk, &mut self.agents[host]);
             // The next session has the new description.
             agent.session.take_if(|_| disk.is_dead != is_dead);
@@ -272,6 +275,7 @@ impl World {
     /// The volume's directory is lost while the host restarts.
     fn lose_volume(&mut self, host: usize) {
         self.reboot(host);
+        self.hosts.note_fault_of_disk(host);
         self.hosts[host].disk.volumes.remove(VOLUME);
         self.hosts.give_up_all("lost the volume", host);
     }

@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 12] = [
+const REGRESSION_SEEDS: [u64; 13] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -20,6 +20,7 @@ const REGRESSION_SEEDS: [u64; 12] = [
     3_296_701_341,
     4_200_000_267,
     4_200_000_463,
+    4_200_000_523,
 ];
 
 /// What the default seeds must contain.

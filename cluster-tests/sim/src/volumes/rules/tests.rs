@@ -246,3 +246,25 @@ fn a_move_leaves_other_files_behind_only_in_a_directory_that_was_never_the_volum
         );
     }
 }
+
+#[test]
+fn the_last_copy_is_discarded_only_if_the_source_had_outlived_the_move() {
+    // What the source has recorded in its chain, and whether a task has written after the move.
+    for (recorded, writes_again, is_allowed) in [
+        ("move", false, true),
+        ("earlier", true, true),
+        ("earlier", false, false),
+    ] {
+        let mut hosts = two_copies();
+        let key = (VOLUME.to_owned(), "move".to_owned());
+        let copy = hosts[1].disk.volumes[VOLUME].clone().marked("move");
+        hosts[2].disk.sealed.insert(key.clone(), copy);
+        hosts[1].disk.volumes.get_mut(VOLUME).unwrap().follows = vec![recorded.into()];
+        assert!(!writes_again || hosts.write(1, VOLUME));
+        hosts.note_fault_of_disk(1);
+        hosts[1].disk.volumes.clear();
+        let copy = hosts[2].disk.sealed.remove(&key);
+        hosts.check_discard(&"move".into(), copy);
+        assert_eq!(is_rejected(&hosts, "no other copy"), !is_allowed);
+    }
+}
