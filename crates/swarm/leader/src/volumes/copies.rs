@@ -143,7 +143,10 @@ fn gives_way(view: &Store, (node, copy): Held<'_>, claim: &Claim) -> bool {
     }
     // A claim from the swarm's backup may have been replaced since. Any other claim with a running task has the latest writes.
     let is_from_backup = (view.recovery()).is_some_and(|it| claim.meta.version <= it.epoch);
-    claimed.succeeds(copy) || (!is_from_backup && is_running(view, claim))
+    // The exception is one that an import has replaced while only its standby had reported, so that the chain has only that.
+    let standby = VolumeCopy::of_standby(&claim.volume, "", std::slice::from_ref(&claimed.mark));
+    let is_replaced = standby.is_some_and(|it| copy.follows.contains(&it.mark));
+    claimed.succeeds(copy) || (!is_from_backup && !is_replaced && is_running(view, claim))
 }
 
 /// The changes that give the claim to the only copy that may be newer, if that needs no operator.

@@ -90,6 +90,15 @@ fn a_newer_copy_does_not_give_way_to_an_import_that_was_never_claimed() {
 }
 
 #[test]
+fn an_import_that_succeeds_the_claims_standby_does_not_give_way_to_a_running_task() {
+    let mut h = unreported();
+    h.start(db(1));
+    let standby = VolumeCopy::of_standby("data", "s", &[h.data().mark.to_string()]).unwrap();
+    h.has("b", &[copy("import", &[&standby.mark])]);
+    assert!(h.store.is_in_doubt("data"));
+}
+
+#[test]
 fn a_claim_from_a_backup_does_not_outweigh_an_unrelated_copy_even_if_its_task_runs() {
     let (mut h, _, first) = reported();
     let lost = h.restore(h.store.snapshot());
