@@ -342,7 +342,10 @@ impl<'a> Placer<'a> {
         let mut spread = Spread::default();
         for (_, tasks) in self.view.slots_of_service(group.service) {
             let wanted = || tasks.iter().filter(|task| task.is_wanted());
-            let leaves = |old: &Task| wanted().any(|t| t.predecessor.as_ref() == Some(&old.id));
+            // A successor that has failed replaces nothing, even before the orchestrator has dismissed it.
+            let leaves = |old: &Task| {
+                wanted().any(|t| t.may_run() && t.predecessor.as_ref() == Some(&old.id))
+            };
             let staying = wanted().filter(|task| task.holds_resources() && !leaves(task));
             let newest = wanted().rfind(|task| task.may_run()).map(|task| &task.id);
             for (task, node) in
