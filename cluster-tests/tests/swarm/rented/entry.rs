@@ -74,6 +74,11 @@ fn a_zone_takes_no_certificate_from_http_and_a_record_that_stays_behind_is_named
         pdns add-record example.com alias A {site}; pdns add-record example.com _acme-challenge.alias CNAME ns.example.com
         pdns add-record example.com plain A {site}; pdns_control --config-dir=. rediscover"))?;
     manager.cli_words(&format!("swarm init {PATIENT} {}", pebble.flags()), &[])?;
+    // A record needs a node with a public address, which the leader learns from the node's first session.
+    eventually("the node has its address", DEADLINE, || {
+        let address = manager.cli_words("node inspect -f {{.Status.Addr}} self", &[])?;
+        has(&address, &site.to_string())
+    })?;
     let url = format!("http://{}:8081/api/v1", outside.address());
     has(
         &sh(
