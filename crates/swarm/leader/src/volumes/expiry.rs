@@ -71,7 +71,7 @@ pub fn decide(view: &Store, short_of_room: &BTreeSet<NodeId>, now: Timestamp) ->
     changes
 }
 
-/// Whether a task runs with the claimed copy, and a backup of it exists if the swarm makes any.
+/// Whether the claimed copy is in good order, and a backup of it exists if the swarm makes any.
 fn has_proven_successor(view: &Store, claim: &Claim, spare: &Spare, now: Timestamp) -> bool {
     let is_backed_up = || {
         let backups = claim
@@ -85,15 +85,14 @@ fn has_proven_successor(view: &Store, claim: &Claim, spare: &Spare, now: Timesta
     let has_destination = view
         .cluster()
         .is_some_and(|it| it.volume_backups.destination.is_some());
-    is_in_good_order(view, claim)
-        && (view.tasks_using(claim)).any(|it| it.status.state == TaskState::Running)
-        && (!has_destination || is_backed_up())
+    is_in_good_order(view, claim) && (!has_destination || is_backed_up())
 }
 
-/// Whether nothing suggests that the claimed copy is lost, or is about to be replaced.
+/// Whether a task runs with the claimed copy, and nothing suggests that this is lost, or is about to be replaced.
 fn is_in_good_order(view: &Store, claim: &Claim) -> bool {
     view.node(&claim.node)
         .is_some_and(|it| it.status.state == NodeState::Ready)
+        && (view.tasks_using(claim)).any(|it| it.status.state == TaskState::Running)
         && claim.failing_over().is_none()
         && (claim.moved.as_ref()).is_none_or(|it| it.phase >= model::volume::moves::Phase::Done)
         && !view.is_in_doubt(&claim.volume)

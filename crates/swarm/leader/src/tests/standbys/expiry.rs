@@ -154,6 +154,11 @@ fn nothing_expires_while_the_successor_does_not_run_or_its_host_is_down() {
     s.boot("b");
     s.expire(SPARE_LIFE);
     assert_eq!(s.fates("a"), [Fate::Expired]);
+    // Without a task, nobody would notice that the volume is missing.
+    s.deploy(labelled(db(0), "copies=1"));
+    assert_eq!(s.fates("a"), [Fate::Spare]);
+    s.deploy(labelled(db(1), "copies=1"));
+    assert_eq!(s.fates("a"), [Fate::Expired]);
     s.lose("b", 10);
     assert_eq!(
         s.fates("a"),
