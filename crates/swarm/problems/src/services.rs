@@ -81,11 +81,19 @@ fn of_replicas(
     if healthy >= desired {
         return None;
     }
-    let cause = open.iter().find_map(|it| it.cause(view));
+    // No task is tried again, so the advice in the last one's error may be outdated, and cannot help.
+    let is_frozen = view.is_frozen(&service.id);
+    let cause = match is_frozen {
+        true => Some("it is frozen since the restore".into()),
+        false => open.iter().find_map(|it| it.cause(view)),
+    };
     let cause = cause.or_else(|| is_late.then(|| "a task has not started".into()))?;
     let text = format!("service {name} has {healthy} of {desired} healthy tasks ({cause})");
     let mut waiting = open.iter().filter_map(|it| it.wanted);
-    let remedy = waiting.find_map(|it| volumes::on_inactive_node(view, it));
+    let remedy = match is_frozen {
+        true => Some("deploy, update or remove it".into()),
+        false => waiting.find_map(|it| volumes::on_inactive_node(view, it)),
+    };
     let remedy = remedy.unwrap_or_else(|| see_tasks(name));
     Some(match running {
         0 => Kind::ServiceReplicas.error(name, text, remedy),

@@ -123,12 +123,7 @@ impl World {
         };
         let mut all = problems::of_swarm(&self.store, &facts, self.hosts.now);
         for service in self.store.services() {
-            let mut own = problems::of_service(&self.store, service, self.hosts.now);
-            // This problem repeats the advice of the last task's error, which a frozen service does not try again.
-            if self.store.is_frozen(&service.id) {
-                own.retain(|it| Kind::of(it) != Some(Kind::ServiceReplicas));
-            }
-            all.extend(own);
+            all.extend(problems::of_service(&self.store, service, self.hosts.now));
         }
         problems::sort(&mut all);
         let texts = all.iter().map(|it| {
