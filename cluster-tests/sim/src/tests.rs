@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 19] = [
+const REGRESSION_SEEDS: [u64; 20] = [
     302,
     343,
     664,
@@ -29,6 +29,7 @@ const REGRESSION_SEEDS: [u64; 19] = [
     3_296_700_471,
     3_296_700_910,
     4_500_000_163,
+    4_600_000_485,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

@@ -184,16 +184,13 @@ impl Loss<'_> {
                 remedy,
             ));
         }
-        let has_fewer = !then.is_empty()
-            && then.len() < lost.len() + left.len()
-            && !service.spec.mode.is_global();
+        // Tasks beyond the replicas, as in an update or after scaling down, are about to stop anyway.
+        let now = ((lost.len() + left.len()) as u64).min(service.spec.replicas());
+        let has_fewer =
+            !then.is_empty() && (then.len() as u64) < now && !service.spec.mode.is_global();
         if let Some(task) = missing.filter(|_| has_fewer) {
             let (reason, remedy) = self.why_not_replaced(service, task);
-            let reason = format!(
-                "{} of {} are left, because {reason}",
-                then.len(),
-                lost.len() + left.len()
-            );
+            let reason = format!("{} of {now} are left, because {reason}", then.len());
             let effect = Effect::new(EffectKind::Replicas, name, None, reason, remedy);
             // Whoever limits the tasks on a node has chosen to have fewer without one.
             all.push(match self.is_at_limit(task, then.len()) {
