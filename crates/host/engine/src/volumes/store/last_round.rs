@@ -81,7 +81,8 @@ pub(crate) struct LastStreamedRound {
 impl LastStreamedRound {
     /// Call it before the stream is flushed, once the writers have stopped.
     pub(crate) fn begin(engine: &Engine, name: &str) -> Option<LastStreamedRound> {
-        Self::begin_in(&engine.0.volumes.directory(name).ok()?)
+        let directory = engine.0.volumes.directory(name).ok()?;
+        Self::begin_in(&directory).filter(|it| rooted::has_reliable_times(&it.root) == Ok(true))
     }
 
     fn begin_in(directory: &Path) -> Option<LastStreamedRound> {
@@ -89,7 +90,6 @@ impl LastStreamedRound {
             File::open(directory.join("_data")).ok()?,
             directory.join(LAST_ROUND),
         );
-        rooted::has_reliable_times(&root).ok().filter(|has| *has)?;
         let began = (Instant::now(), SystemTime::now());
         disk::replace(&path, disk::PRIVATE).write(b"").ok()?;
         let proof = File::options().write(true).open(path).ok()?;
@@ -249,7 +249,7 @@ mod tests {
 
     /// Returns what a streamed round has recorded, if `meanwhile` happens before its walk. `None` if the proof is gone.
     fn recorded(meanwhile: impl FnOnce(&Path, &mut LastStreamedRound)) -> Option<bool> {
-        let directory = tempfile::tempdir_in("/var/tmp").unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let (directory, data) = (directory.path(), directory.path().join("_data"));
         fs::create_dir(&data).unwrap();
         fs::write(data.join("file"), "old").unwrap();
