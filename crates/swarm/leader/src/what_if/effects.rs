@@ -205,9 +205,16 @@ impl Loss<'_> {
         all
     }
 
-    /// Whether the nodes that are left may have no more than `tasks` of this task's service.
-    fn is_at_limit(&self, task: &Task, tasks: usize) -> bool {
-        task.spec
+    /// Whether the lost task has no successor because the nodes that are left may have no more than `tasks` of its service.
+    fn is_at_limit(&self, lost: &Task, tasks: usize) -> bool {
+        let slot = self.after.tasks_in_slot(&lost.service, &lost.slot_key());
+        // After an update, the successor may have another limit.
+        let next = slot.iter().rfind(|next| next.is_wanted());
+        let next = next.map_or(lost, AsRef::as_ref);
+        if next.id != lost.id && next.placed_on().is_some() {
+            return false;
+        }
+        next.spec
             .placement
             .iter()
             .filter(|placement| placement.max_replicas > 0)
