@@ -107,12 +107,16 @@ impl World {
 
     fn comes_to_run(&mut self, settles: bool) -> bool {
         let mut running = 0;
-        (0..PATIENCE).any(|_| {
+        for step in 1.. {
             self.pass_time();
             let runs = self.runs() && (!settles || self.is_settled());
             running = if runs { running + 1 } else { 0 };
-            running == MOMENT
-        })
+            // A service that has just started has no problem to follow, so the operator keeps watching it.
+            if running == MOMENT || (running == 0 && step >= PATIENCE) {
+                break;
+            }
+        }
+        running == MOMENT
     }
 
     /// Those that keep a service from running, in the order of the list.

@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 15] = [
+const REGRESSION_SEEDS: [u64; 16] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -23,6 +23,7 @@ const REGRESSION_SEEDS: [u64; 15] = [
     4_200_000_523,
     4_400_000_014,
     4_600_000_175,
+    4_800_000_288,
 ];
 
 /// What the default seeds must contain.
