@@ -159,18 +159,17 @@ fn switch(
     };
     if is_undo {
         if let Some((node, copy)) = old_copy(&facts.found, name, &volume.source) {
-            let has_it = copy.name == *name && claim.mark.as_str() == volume.source;
-            if !has_it
-                && copy.name == *name
-                && node.id == claim.node
-                && claim.follows.contains(&volume.source)
+            if copy.name == *name && claim.mark.as_str() == volume.source {
+                return None;
+            }
+            if copy.name == *name && node.id == claim.node && claim.follows.contains(&volume.source)
             {
                 return Some(Step::Wait(format!(
                     "{} has not reported the switch of volume {name} yet",
                     node.hostname()
                 )));
             }
-            return (!has_it).then(|| step(&node.id, &copy.name))?;
+            return step(&node.id, &copy.name);
         }
     } else if facts.reported(&volume.to, &volume.copy).is_some() {
         return step(&volume.to, &volume.copy);

@@ -1,5 +1,9 @@
+mod switch;
+mod waits;
+
 use super::*;
 use model::control::FoundNode;
+use model::volume::standby::{Member, Standbys};
 use model::{ClaimState, Meta, NodeSpec, NodeStatus, Role};
 
 fn node(id: &str, state: NodeState, copies: &[(&str, &str)]) -> Node {
@@ -45,6 +49,10 @@ fn facts(nodes: Vec<Node>, mark: &str) -> Facts {
     }
 }
 
+fn claim_in(facts: &mut Facts) -> &mut Claim {
+    Arc::make_mut(&mut facts.found.claims[0])
+}
+
 /// A restore of `data` on `a`, which has copied its backup. From the switch on, it replaces the mark `old`.
 fn restore(phase: RestorePhase) -> StackRestore {
     let mut volume = RestoredVolume::new("data".into(), "id".into(), "copy".into(), &"a".into());
@@ -84,6 +92,44 @@ fn a_lost_node_is_given_up_only_once_its_tasks_are_known_to_have_ended() {
 }
 
 #[test]
+fn a_node_that_has_just_gone_down_is_waited_for() {
+    let mut facts = facts(vec![node("a", NodeState::Down, &[])], "old");
+    facts.now = Timestamp::default() + RELOCATE_AFTER / 2;
+    let step = next(&mut restore(RestorePhase::Switching), &facts);
+    assert!(matches!(step, Step::Wait(_)), "{step:?}");
+}
+
+#[test]
+fn the_volumes_of_a_lost_node_go_to_the_other_volumes_or_else_to_a_standby() {
+    let mut nodes = vec![node("a", NodeState::Down, &[])];
+    nodes.extend(["drained", "free", "standby", "b"].map(|id| node(id, NodeState::Ready, &[])));
+    nodes[1].spec.availability = Availability::Drain;
+    let logs = Claim::with_mark(
+        "logs".into(),
+        "old".into(),
+        "db",
+        &nodes[4],
+        ClaimState::New,
+    );
+    let mut facts = facts(nodes, "old");
+    facts.found.claims.push(Arc::new(logs));
+    let member = Member {
+        id: "id".into(),
+        node: "standby".into(),
+        host: "standby".into(),
+    };
+    claim_in(&mut facts).standbys = Some(Box::new(Standbys {
+        members: vec![member],
+        ..Standbys::default()
+    }));
+    let mut open = restore(RestorePhase::Switching);
+    let logs = RestoredVolume::new("logs".into(), "id".into(), "copy".into(), &"b".into());
+    open.volumes.push(logs);
+    let best_first = ["b", "standby", "free"].map(NodeId::from);
+    assert_eq!(next(&mut open, &facts), Step::Relocate(best_first.into()));
+}
+
+#[test]
 fn a_volume_that_has_failed_over_is_copied_again() {
     let mut open = restore(RestorePhase::Switching);
     let facts = facts(vec![node("b", NodeState::Ready, &[])], "taken");
@@ -91,6 +137,18 @@ fn a_volume_that_has_failed_over_is_copied_again() {
     assert_eq!(next(&mut open, &facts), Step::Copy(0));
     let volume = &open.volumes[0];
     assert_eq!((volume.to.as_str(), &*volume.replaces), ("b", "taken"));
+}
+
+#[test]
+fn a_failover_neither_begins_the_switch_nor_repeats_it() {
+    let facts = facts(vec![node("b", NodeState::Ready, &[])], "taken");
+    let mut early = restore(RestorePhase::Copying);
+    next(&mut early, &facts);
+    assert!(!early.volumes[0].is_copied && !early.may_be_mixed());
+    let mut late = restore(RestorePhase::Switching);
+    late.volumes[0].is_switched = true;
+    next(&mut late, &facts);
+    assert!(late.volumes[0].is_copied && late.volumes[0].replaces == "old");
 }
 
 #[test]
