@@ -13,6 +13,8 @@
 mod copy;
 mod decide;
 mod docker;
+#[cfg(test)]
+mod mock;
 mod project;
 mod report;
 mod survey;

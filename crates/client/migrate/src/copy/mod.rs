@@ -4,6 +4,8 @@ pub(crate) mod images;
 mod secrets;
 mod services;
 pub(crate) mod stream;
+#[cfg(test)]
+mod tests;
 mod volumes;
 
 use crate::MigrateArgs;

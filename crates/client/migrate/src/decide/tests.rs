@@ -1,17 +1,15 @@
 //! The decisions, for two swarms on the hosts `m1` and `w1`.
 
+mod transfers;
+
 use super::archive::Contents;
 use super::services::{self, State};
 use super::volumes::{self, Verdict};
 use super::*;
+use crate::mock::{args, of};
 use crate::report::{Level, Report};
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-
-fn of<T: DeserializeOwned>(value: Value) -> T {
-    api_types::from_json(value.to_string().as_bytes()).unwrap()
-}
 
 fn swarms() -> Swarms {
     let mut swarms = Swarms::default();
@@ -78,15 +76,20 @@ impl Swarms {
         self
     }
 
-    /// The transfers, such as `data s-w1 claimed`, and the report.
     fn volumes(&self) -> (Vec<String>, Report) {
+        self.volumes_of(&[])
+    }
+
+    /// The transfers, such as `data s-w1 claimed`, and the report. With `kept`, files that Starling has stay.
+    fn volumes_of(&self, only: &[String]) -> (Vec<String>, Report) {
         let mut report = Report::default();
-        let migrants = services::translate(self, &[], &mut report).unwrap();
+        let migrants = services::translate(self, only, &mut report).unwrap();
         let users = volumes::users(self, &migrants, &mut report);
-        let transfers = volumes::transfers(self, &users, true, &mut report);
+        let transfers = volumes::transfers(self, &users, only.is_empty(), &mut report);
         let lines = transfers.iter().map(|it| {
             let claim = if it.claims { " claimed" } else { "" };
-            format!("{} {}{claim}", it.volume.name, it.node.id)
+            let kept = if it.keeps_ours { " kept" } else { "" };
+            format!("{} {}{claim}{kept}", it.volume.name, it.node.id)
         });
         (lines.collect(), report)
     }
@@ -198,6 +201,12 @@ fn a_writer_that_started_during_the_copy_is_noticed() {
         volumes::writer_since(&before, &[container("b", "data", false)], "data"),
         Some("b")
     );
+    let running = [container("a", "data", true)];
+    assert_eq!(volumes::writer_since(&before, &running, "data"), Some("a"));
+    let mut harmless = [container("b", "data", false), container("c", "data", true)];
+    harmless[0].state = of(json!({"Status": "created"}));
+    harmless[1].mounts[0].rw = false;
+    assert_eq!(volumes::writer_since(&before, &harmless, "data"), None);
 }
 
 /// Members are a path, an owner and content; content that starts with `=` is a hard link.
@@ -404,7 +413,7 @@ fn a_volume_whose_service_a_user_runs_in_starling_is_never_replaced() {
     deployed("running", None).refuses_volume(Level::Error, "still writes");
     assert_eq!(
         deployed("shutdown", None).volumes().0,
-        ["data s-w1 claimed"]
+        ["data s-w1 claimed kept"]
     );
 }
 
@@ -481,6 +490,10 @@ fn a_writer_that_was_removed_during_the_copy_is_noticed() {
         ],
         [None, None, Some("gone".into())]
     );
+    let others = [("unmount", "data"), ("mount", "logs")].map(|(action, volume)| {
+        of(json!({"Action": action, "Actor": {"ID": volume, "Attributes": {"container": "gone"}}}))
+    });
+    assert_eq!(volumes::removed_writer(&others, &[], "data"), None);
 }
 
 #[test]
@@ -525,14 +538,9 @@ fn an_empty_volume_of_a_users_service_does_not_pass_for_a_copy() {
 
 #[test]
 fn credentials_are_stored_with_a_service_that_is_unchanged() {
-    use clap::{Args, Command, FromArgMatches};
-    let writes = |is_current, line: &str| {
-        let command = crate::MigrateArgs::augment_args(Command::new("migrate"));
-        let args = crate::MigrateArgs::from_arg_matches(&command.get_matches_from(line.split(' ')));
-        services::needs_write(is_current, &args.unwrap())
-    };
-    assert!(writes(true, "migrate --from a --with-registry-auth"));
-    assert!(writes(false, "migrate --from a") && !writes(true, "migrate --from a"));
+    let writes = |is_current, flags| services::needs_write(is_current, &args(flags));
+    assert!(writes(true, "--with-registry-auth"));
+    assert!(writes(false, "") && !writes(true, ""));
 }
 
 #[test]

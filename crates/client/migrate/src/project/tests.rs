@@ -1,4 +1,5 @@
 mod archives;
+mod plan;
 mod rehearsal;
 
 use super::estimate::{Reading, pause};
@@ -239,6 +240,8 @@ fn volumes_that_services_tie_together_go_to_one_node() {
     let nodes = place(&data, &fixed, &m1).unwrap();
     let nodes = Vec::from_iter(nodes.iter().map(|it| &it.id));
     assert_eq!(nodes, ["w1", "w1", "w1", "w1", "m1", "w2"]);
+    fixed.insert("a", &w1);
+    assert_eq!(place(&data, &fixed, &m1).unwrap()[1].id, "w1");
     fixed.insert("a", &w2);
     assert!(
         place(&data, &fixed, &m1)
@@ -254,7 +257,9 @@ fn data_goes_to_a_node_that_takes_tasks() {
         node("w1", "active"),
         node("m1", "active"),
         node("w2", "drain"),
+        node("w3", "active"),
     ];
+    target.nodes[3].status.state = "down".into();
     (target.info.swarm.node_id, old.name) = ("m1".into(), "old".into());
     let chosen = |old: &Info, pair: &[(&str, &str)]| {
         let pair = Vec::from_iter(pair.iter().map(|(a, b)| (a.to_string(), b.to_string())));
@@ -268,6 +273,7 @@ fn data_goes_to_a_node_that_takes_tasks() {
         chosen(&old, &[("old", "w2")]).or(chosen(&old, &[("typo", "w1")])),
         None
     );
+    assert_eq!(chosen(&old, &[("old", "w3")]), None);
     old.swarm.node_id = "w1".into();
     assert_eq!(chosen(&old, &[]), Some("w1"));
 }
