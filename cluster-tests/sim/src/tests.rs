@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 21] = [
+const REGRESSION_SEEDS: [u64; 23] = [
     302,
     343,
     664,
@@ -31,6 +31,8 @@ const REGRESSION_SEEDS: [u64; 21] = [
     4_500_000_163,
     4_600_000_485,
     4_700_000_965,
+    5_000_000_070,
+    5_000_000_155,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

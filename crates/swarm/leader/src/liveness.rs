@@ -122,18 +122,20 @@ fn live_tasks<'a>(view: &'a Store, node: &'a NodeId) -> impl Iterator<Item = &'a
     tasks.filter(|task: &&Task| task.may_run())
 }
 
+/// How long a task may take to stop.
+pub(crate) fn stop_grace(task: &Task) -> Duration {
+    let own = task.spec.container.stop_grace_period;
+    own.unwrap_or(DEFAULT_STOP_GRACE)
+}
+
 /// How long tasks may keep running on a node, from the moment it went away.
 fn tasks_end_within(view: &Store, node: &Node, away: Away, limits: &Limits) -> Duration {
     let Some(limit) = node.status.absence_limit else {
         return limits.daemon_restart_grace;
     };
-    let grace = |task: &Task| {
-        let own = task.spec.container.stop_grace_period;
-        own.unwrap_or(DEFAULT_STOP_GRACE)
-    };
     // A floating address stays on the host as long as a task does.
     let address = crate::addresses::is_holder(view, &node.id).then_some(Duration::ZERO);
-    let Some(grace) = live_tasks(view, &node.id).map(grace).max().or(address) else {
+    let Some(grace) = live_tasks(view, &node.id).map(stop_grace).max().or(address) else {
         return limits.daemon_restart_grace;
     };
     let runs_on = match away {

@@ -5,7 +5,7 @@ use crate::Limits;
 use crate::agenda::Agenda;
 use crate::loops::{self, Decided};
 use model::id::ID_BYTES;
-use model::{Change, IdSource, Proposal, ServiceId, SlotKey, TaskId, Timestamp};
+use model::{Change, IdSource, Proposal, ServiceId, SlotKey, Task, TaskId, Timestamp};
 use std::collections::BTreeSet;
 use store::{Changed, Dirty, Event, Store};
 
@@ -40,6 +40,11 @@ impl IdSource for SequentialIds {
     }
 }
 
+fn serves(view: &Store, task: &Task) -> bool {
+    let node = task.placed_on().and_then(|id| view.node(id));
+    node.is_some_and(|node| crate::facts::serves(task, node))
+}
+
 /// A copy of the state with its own clock.
 pub(crate) struct Simulation<'a> {
     pub(crate) now: Timestamp,
@@ -54,6 +59,8 @@ pub(crate) struct Simulation<'a> {
     pub(crate) room: u64,
     /// Counts towards [`MAX_TASK_VISITS`].
     pub(crate) visits: usize,
+    /// The services that had no task to serve after one of theirs was stopped.
+    pub(crate) interrupted: BTreeSet<ServiceId>,
     pub(crate) state: &'a mut Store,
 }
 
@@ -74,6 +81,7 @@ impl Simulation<'_> {
             changed_tasks: state.tasks().map(|task| task.id.clone()).collect(),
             room: MAX_NEW_SLOTS,
             visits: 0,
+            interrupted: BTreeSet::new(),
             state,
         }
     }
@@ -178,10 +186,23 @@ impl Simulation<'_> {
             changes,
         };
         let applied = self.state.apply(index, &[proposal]);
+        let mut with_stops = BTreeSet::new();
         for event in &applied.events {
             self.dirty.note(event);
-            if let Event::Task(Changed { id, .. }) = event {
+            if let Event::Task(Changed { id, old, new, .. }) = event {
                 self.changed_tasks.insert(id.clone());
+                if let (Some(old), Some(new)) = (old, new)
+                    && serves(self.state, old)
+                    && !new.is_wanted()
+                {
+                    with_stops.insert(&old.service);
+                }
+            }
+        }
+        for id in with_stops {
+            let mut tasks = self.state.tasks_of_service(id);
+            if !tasks.any(|task| serves(self.state, task)) {
+                self.interrupted.insert(id.clone());
             }
         }
         applied.outcomes.into_iter().collect()

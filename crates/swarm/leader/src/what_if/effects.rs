@@ -4,6 +4,7 @@ use super::dependencies::Stopped;
 use super::loss::Loss;
 use super::starts::START;
 use super::ways_in::{Proxies, takes_requests};
+use crate::liveness::stop_grace;
 use crate::routing::runs_router;
 use model::volume::storage::{Declared, Storage};
 use model::what_if::{Effect, EffectKind};
@@ -168,13 +169,20 @@ impl Loss<'_> {
         let then = Vec::from_iter(serving(&self.after, service).filter(is_sure));
         let filled = BTreeSet::from_iter(then.iter().map(|task| task.slot_key()));
         let missing = lost.iter().find(|task| !filled.contains(&task.slot_key()));
-        if left.is_empty() {
+        let is_interrupted = self.interrupted.contains(&service.id);
+        let stopped = if is_interrupted { left.first() } else { None };
+        if left.is_empty() || stopped.is_some() {
             let begins = |task: &Task| task.status.timestamp.since(self.before.facts.now);
             let earliest = then.iter().min_by_key(|task| begins(task));
-            let outage = earliest.map(|task| begins(task) + self.start_time(service, task));
-            let (reason, remedy) = match outage {
-                Some(_) => self.why_interrupted(service, first),
-                None => self.why_not_replaced(service, first),
+            let stop = stopped.map_or(Duration::ZERO, |task| stop_grace(task));
+            let outage = earliest.map(|task| begins(task) + stop + self.start_time(service, task));
+            let (reason, remedy) = match (outage, stopped) {
+                (Some(_), Some(_)) => (
+                    "its tasks on the other hosts are replaced too".into(),
+                    String::new(),
+                ),
+                (Some(_), None) => self.why_interrupted(service, first),
+                (None, _) => self.why_not_replaced(service, stopped.unwrap_or(first)),
             };
             all.push(Effect::new(
                 EffectKind::Service,

@@ -6,7 +6,7 @@ use crate::plan::Simulation;
 use crate::{addresses, liveness};
 use model::volume::standby::lease::{EXPIRY, RENEWAL};
 use model::volume::standby::{FAILOVER_READING, SHUTDOWN_WAIT, SILENCE, SYNC_REPORTS, Status};
-use model::{Change, Node};
+use model::{Change, Node, ServiceId};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::Store;
@@ -29,6 +29,8 @@ pub(super) struct Loss<'a> {
     pub(super) detection: Duration,
     /// Why groups have not failed over.
     pub(super) standbys: Vec<Status>,
+    /// The services whose last task on the other hosts was stopped, as by an update that the loss has resumed.
+    pub(super) interrupted: BTreeSet<ServiceId>,
 }
 
 fn keeps_quorum(voters: &[(u64, bool)], node: &Node) -> bool {
@@ -113,6 +115,7 @@ pub(super) fn simulate<'a>(before: &'a Swarm<'a>, node: &'a Node) -> Option<Loss
         world.run_until(facts.now + HORIZON)?;
         before.visits.set(world.visits);
     }
+    let interrupted = world.interrupted;
     Some(Loss {
         before,
         node,
@@ -120,5 +123,6 @@ pub(super) fn simulate<'a>(before: &'a Swarm<'a>, node: &'a Node) -> Option<Loss
         has_quorum,
         detection,
         standbys,
+        interrupted,
     })
 }

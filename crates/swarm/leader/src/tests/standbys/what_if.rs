@@ -266,6 +266,37 @@ fn tasks_are_replaced_as_their_specs_say() {
 }
 
 #[test]
+fn a_new_canary_that_replaces_the_last_task_stops_its_service() {
+    use model::service::{UpdateConfig, UpdateOrder};
+    for (order, stops) in [
+        (UpdateOrder::StopFirst, true),
+        (UpdateOrder::StartFirst, false),
+    ] {
+        let mut s = Swarm::with(AUTO);
+        let mut web = changed(&spec("web", Mode::Global), |task| {
+            let placement = task.placement.get_or_insert_default();
+            placement.constraints = vec!["node.hostname!=a".into()];
+        });
+        web.update_canary = 1;
+        web.update = Some(UpdateConfig {
+            order,
+            ..web.update_config()
+        });
+        let id = s.h.start(web.clone());
+        s.h.execute(Write::UpdateService {
+            version: s.h.service(&id).meta.version,
+            id,
+            spec: changed(&web, |task| task.force_update += 1).into(),
+        })
+        .unwrap();
+        s.h.advance(60 * SECOND);
+        let effects = brief(&s.what_if());
+        assert_eq!(effects.contains("b service web 18"), stops, "{effects}");
+        assert_eq!(effects.matches("web").count(), usize::from(stops));
+    }
+}
+
+#[test]
 fn a_route_stops_with_its_dependencies_its_address_and_the_last_router() {
     let mut s = Swarm::with(AUTO);
     let depends_on = vec![Dependency {
