@@ -1,6 +1,7 @@
 //! Each rule that was widened for a seed has a history just inside its exemption, and one just outside.
 
 use super::failures::Failures;
+use super::pace::Pace;
 use super::updates::Updates;
 use super::{CheckResult, Step, VIEW_AGE, at_rest, canaries, slots};
 use crate::volumes::database::cluster;
@@ -11,7 +12,7 @@ use model::node::{DrainConfig, NodeStatus};
 use model::service::{
     RevisionCause, Service, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
 };
-use model::task::{Placement, RestartCondition, RestartPolicy};
+use model::task::{Placement, ReplaceReason, RestartCondition, RestartPolicy};
 use model::what_if::EffectKind;
 use model::{
     Availability, Change, Claim, ClaimState, DesiredState, Meta, Mode, NewTask, Node, NodeState,
@@ -23,10 +24,11 @@ use store::Store;
 const NOW: Timestamp = Timestamp(0);
 const SERVICE: &str = "service";
 
-/// A log with the nodes `a` and `b` and one service, under the rules of slots, updates and their failures.
+/// A log with the nodes `a` and `b` and one service, under the rules of slots, and of updates with their pace and failures.
 struct History {
     store: Store,
     updates: Updates,
+    pace: Pace,
     failures: Failures,
 }
 
@@ -129,6 +131,7 @@ impl History {
         let mut history = History {
             store: swarm_of(&["a", "b"]),
             updates: Updates::default(),
+            pace: Pace::default(),
             failures: Failures::default(),
         };
         let (id, spec) = (SERVICE.into(), spec.into());
@@ -160,6 +163,7 @@ impl History {
         self.updates.note(&step);
         slots::check(&step, &self.updates)?;
         self.updates.check(&step)?;
+        self.pace.check(&step)?;
         self.failures.check(&step)
     }
 
@@ -295,6 +299,31 @@ fn tasks_overlap_only_just_after_the_spec_became_stop_first() {
         history.idle(delay);
         let second = history.create("second", 1, DesiredState::Running);
         assert_verdict(history.commit(vec![second]), is_accepted, "may run while");
+    }
+}
+
+#[test]
+fn restarts_exceed_the_parallelism_only_just_after_an_update_has_lowered_it() {
+    for (delay, is_accepted) in DELAYS {
+        let mut web = spec("web", 2, UpdateOrder::StartFirst);
+        web.update.as_mut().unwrap().parallelism = 2;
+        let mut history = History::new(web);
+        history.place("other", 2, DesiredState::Running, TaskState::Running);
+        let restarts = ["first", "other"].map(|id| Change::SetReplace {
+            id: id.into(),
+            reason: Some(ReplaceReason::Restart),
+        });
+        history.commit(restarts.into()).unwrap();
+        let successors = [("third", 1), ("fourth", 2)]
+            .map(|(id, slot)| history.create(id, slot, DesiredState::Running));
+        // The store takes tasks of the earlier spec only while that is the stable one.
+        let mut next = spec("web", 2, UpdateOrder::StartFirst);
+        next.update_canary = 1;
+        Arc::make_mut(&mut next.task).container.image = "next".into();
+        history.update(next);
+        history.idle(delay - 1);
+        let verdict = history.commit(successors.into());
+        assert_verdict(verdict, is_accepted, "under parallelism 1");
     }
 }
 

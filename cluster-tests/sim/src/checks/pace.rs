@@ -92,7 +92,9 @@ fn replaces_healthy_task(step: &Step<'_>, new: &Task) -> bool {
     let Some(service) = step.view.service(&new.service) else {
         return false;
     };
-    if service.spec.mode.is_job() {
+    // The leader may have decided under the parallelism of the previous spec.
+    let is_earlier = new.spec_version < service.spec_version && step.is_fresh(service.spec_version);
+    if service.spec.mode.is_job() || is_earlier {
         return false;
     }
     let asked_to_stop_now = |task: &Task| {
