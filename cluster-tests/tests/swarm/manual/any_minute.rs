@@ -16,7 +16,7 @@ use crate::standbys::program_directories;
 /// Adds an order, and then a line of its upload. A new task only idles, so that the restored data stays as it is.
 const SHOP: &str = r#"test -e /uploads/lines && exec sleep 100000
 export PGPASSWORD=example PGHOST=db PGUSER=postgres PGSSLMODE=disable PGGSSENCMODE=disable
-until psql -Xqc 'create table orders (at timestamptz default now())'; do sleep 0.2; done
+until psql -Xqc 'create table orders (id serial primary key, at timestamptz default now())'; do sleep 0.2; done
 while psql -Xqc 'insert into orders default values'; do echo >>/uploads/lines; usleep 50000; done
 exec sleep 100000"#;
 const MAX_LOSS: Duration = Duration::from_secs(120);
@@ -104,6 +104,13 @@ fn a_dropped_table_and_a_lost_host_come_back() -> Result<()> {
     )?;
     reader.follows(&page, "Copy the table")?;
     ensure!(select(&reader, "count(*)")? == copied);
+    let add = "starling service exec shop_db psql -Xc 'insert into orders default values'";
+    reader.sh(&format!(
+        "{add}; starling service exec shop_db psql -Xc 'delete from orders where id <= 3'"
+    ))?;
+    reader.follows(&page, "Copy deleted rows")?;
+    reader.sh(add)?;
+    ensure!(select(&reader, "count(*)")? == copied + 2);
     reader.sh("starling service exec shop_db psql -Xc 'drop table orders'")?;
     reader.follows(&page, "Take the whole stack back")?;
     let restored = has_one_moment(&reader)?;

@@ -44,7 +44,10 @@ pub(crate) fn of_swarm(view: &Store, now: Timestamp) -> Vec<Problem> {
                 ""
             }
         );
-        let remedy = format!("see 'starling volume history', and the logs of {host}");
+        let remedy = format!(
+            "see 'starling volume history', and the logs of {host}; this warning ends by itself {} minutes after the failover",
+            WARNING.as_secs() / 60
+        );
         Some(since(
             entries.last()?.at,
             on_host(host, Kind::HostFailedOver.warning(host, text, remedy)),

@@ -196,6 +196,14 @@ pub fn route(
                 false => format!(", instead of publishing {number} at {}", port.host_ip),
             };
         }
+        for port in published(spec).filter(|it| !is_local(it)) {
+            if let Some(at) = routed.iter().rposition(|it| *it == port.target_port)
+                && port.published_port != 0
+            {
+                let number = port.published_port;
+                rows[first + at].detail += &format!(", and {number} stays open without TLS");
+            }
+        }
         if !own.is_empty() {
             spec.labels.insert(REMEMBERED.into(), remembered.join(","));
         }

@@ -220,6 +220,20 @@ fn paths_of_one_name_replace_the_local_ports_of_two_services() {
 }
 
 #[test]
+fn a_public_port_beside_the_route_is_named() {
+    let mut swarm = Swarm::with(&[]);
+    let file = "web: {image: i, ports: ['3000:80', '2222:22']}";
+    swarm
+        .deploy(file, "--protect --https=web=a.org:80")
+        .unwrap();
+    has(
+        &swarm.said,
+        "HTTPS to port 80, and 3000 stays open without TLS\n",
+    );
+    assert_eq!(ports(&swarm, "web").len(), 2);
+}
+
+#[test]
 fn a_local_port_stays_if_something_may_use_it() {
     let mut swarm = Swarm::with(&[]);
     let beside = format!("{LOCAL}, agent: {{image: i, network_mode: host}}");
