@@ -99,7 +99,7 @@ pub(super) fn way(
     replacements: &[&Replacement<'_>],
     target: Target,
 ) -> Option<String> {
-    let Replacement { old, new, .. } = replacements[0];
+    let Replacement { old, new, from, to } = replacements[0];
     let volume = new.part.volume()?;
     let host = |name: &String| work.facts.swarm.data.as_ref()?.hosts.get(name);
     let whole = import(&work.project.name, volume)
@@ -137,10 +137,20 @@ pub(super) fn way(
     let mut commands = Vec::from_iter(save);
     let Some(pipes) = pipes.collect::<Option<Vec<_>>>() else {
         let (_, import) = fill(&new.part.path, true).filter(|it| it.0.is_empty())?;
-        let source = quoted(&format!("{}:{}/.", old.service, new.target));
+        // A whole mount may have had another path than the one that takes its place.
+        let path = match (from, to) == (&old.part, &new.part) {
+            true => &old.target,
+            false => &new.target,
+        };
+        let source = quoted(&format!("{}:{path}/.", old.service));
         commands.push(format!("`starling service cp {source} - | {import}`"));
         let commands = commands.join(" and ");
-        return (running.contains(old))
+        // The copy has only what one service has at one path.
+        let is_copied = |it: &&Replacement<'_>| {
+            let mut all = replacements.iter();
+            all.any(|own| (&own.old.service, own.new, &own.from) == (&old.service, *new, &it.from))
+        };
+        return (running.contains(old) && replacements.iter().all(is_copied))
             .then(|| format!("to carry it over, stop its writes, and run {commands}"));
     };
     let writers = writers(running, replacements).join(" ");
