@@ -87,10 +87,7 @@ fn asked<'a>(
     let in_text = used.map(|it| Asked {
         env_file: "",
         value: it.value.as_ref(),
-        source: match it.sources.get(path) {
-            Some(source) if it.is_ambiguous => source,
-            _ => &it.source,
-        },
+        source: it.sources.get(path).unwrap_or(&it.source),
     });
     in_text.into_iter().chain(in_files).collect()
 }
@@ -116,14 +113,14 @@ impl Search<'_> {
         .any(|it| it.environment == name)
     }
 
-    /// Whether a service would get another value of its variable `name` than it has.
-    fn changes(&self, key: &str, name: &str) -> bool {
+    /// Whether a service would get another value of its variable `name` than the running service `earlier` has.
+    fn changes(&self, key: &str, name: &str, earlier: &String) -> bool {
         let new = self
             .project
             .services
             .get(key)
             .and_then(|it| it.environment.get(name)?.as_ref());
-        let old = self.texts.get(&full_name(self.project, key));
+        let old = self.texts.get(earlier);
         new != old.and_then(|it| it.get(&format!("Env.{name}")))
     }
 
@@ -131,11 +128,18 @@ impl Search<'_> {
     /// are overridden.
     fn is_needless(&self, variable: &RecordedVariable, place: &Asked<'_>, is_known: bool) -> bool {
         if let Some(used) = self.project.inputs.env_files.get(place.env_file) {
-            return variable.is_env_file
-                && used
-                    .services
-                    .iter()
-                    .all(|key| !self.changes(key, &variable.name));
+            let mut keys = self.project.services.keys();
+            let is_renamed = !keys.any(|key| full_name(self.project, key) == variable.service);
+            // A service with a new name is compared with the one that has left the files.
+            let is_same = |key: &String| {
+                let own = full_name(self.project, key);
+                let earlier = match is_renamed && !self.texts.contains_key(&own) {
+                    true => &variable.service,
+                    false => &own,
+                };
+                !self.changes(key, &variable.name, earlier)
+            };
+            return variable.is_env_file && used.services.iter().all(is_same);
         }
         let is_same = |(key, of): &(String, String)| {
             let mut names = self
@@ -144,7 +148,8 @@ impl Search<'_> {
                 .get(key)
                 .into_iter()
                 .flat_map(|it| it.environment.keys());
-            of == "environment" && !names.any(|name| self.changes(key, name))
+            let own = full_name(self.project, key);
+            of == "environment" && !names.any(|name| self.changes(key, name, &own))
         };
         !is_known
             && use_of(self.project, &variable.name).is_some_and(|it| it.keys.iter().all(is_same))
