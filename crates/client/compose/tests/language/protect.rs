@@ -5,12 +5,18 @@ mod backups;
 mod hosts;
 mod keys;
 mod later_data;
+mod later_files;
+mod later_mounts;
 mod later_settings;
+mod later_sources;
 mod later_variables;
+mod later_ways;
 mod pre_start;
 mod routes;
 mod stores;
+mod story;
 mod swarm;
+mod volumes;
 
 use compose::stack::protect::{anonymous_volume, directory_volume};
 use swarm::Swarm;

@@ -2,17 +2,9 @@
 
 use api_types::stack_record::StackVolumes;
 
+use super::has;
+use super::story::file;
 use super::swarm::Swarm;
-use super::{has, service};
-
-/// Each service is `NAME VOLUME...`.
-fn file(services: &str) -> String {
-    let one = |text: &str| {
-        let (name, volumes) = text.split_once(' ').unwrap_or((text, ""));
-        service(name, &volumes.replace(' ', ", "))
-    };
-    Vec::from_iter(services.split("; ").map(one)).join(", ")
-}
 
 fn deployed(services: &str) -> Swarm {
     let mut swarm = Swarm::with(&[]);

@@ -243,3 +243,12 @@ fn a_local_port_stays_if_something_may_use_it() {
         assert_eq!(ports(&swarm, "api"), [4000]);
     }
 }
+
+#[test]
+fn the_end_of_the_option_removes_routes_whatever_their_labels_say() {
+    let mut swarm = Swarm::with(&[]);
+    swarm.deploy(&labelled("", ""), ON).unwrap();
+    let closed = labelled("R.middlewares=login@file", "");
+    swarm.deploy(&closed, "--traefik-routes=false").unwrap();
+    assert!(routes(&swarm, "web").is_empty());
+}

@@ -106,6 +106,10 @@ pub(super) struct Swarm {
     pub(super) networks: Vec<Network>,
     /// Those of the last deploy, with its table and summary.
     pub(super) said: String,
+    /// What the last deploy would have lost.
+    pub(super) losses: Vec<Loss>,
+    /// The lines in which the last deploy has named its changes.
+    pub(super) changes: Vec<String>,
     /// The content of each version of a secret.
     secrets: Texts,
     /// The client's variables.
@@ -125,6 +129,8 @@ impl Swarm {
             reads_images: true,
             networks: Vec::new(),
             said: String::new(),
+            losses: Vec::new(),
+            changes: Vec::new(),
             secrets: Texts::new(),
             environment: [("HOME".into(), "/ann".into())].into(),
         };
@@ -208,7 +214,7 @@ impl Swarm {
 
     /// `services` and `flags` are as in a file and on the command line. Returns the refusals.
     pub(super) fn deploy(&mut self, services: &str, flags: &str) -> Result<(), String> {
-        let volumes = "{named: {}, other: {}, memory: {driver_opts: {type: tmpfs, device: tmpfs}}, outer: {external: true}, bound: {driver_opts: {type: none, o: bind, device: /srv}}, mislabelled: {driver_opts: {type: nfs, o: bind, device: /srv}}, share: {driver_opts: {type: nfs, device: ':/srv'}}, logs: {driver_opts: {o: bind, device: /var/log}}, plugin: {driver: rexray}}";
+        let volumes = "{named: {}, other: {}, memory: {driver_opts: {type: tmpfs, device: tmpfs}}, outer: {external: true}, bound: {driver_opts: {type: none, o: bind, device: /srv}}, mislabelled: {driver_opts: {type: nfs, o: bind, device: /srv}}, share: {driver_opts: {type: nfs, device: ':/srv'}}, logs: {driver_opts: {o: bind, device: /var/log}}, plugin: {driver: rexray}, typed: {driver_opts: {type: tmpfs}}, kept: {name: app_db.at.d}, x: {name: app_dir.x}}";
         let secrets = match services.contains("[word]") {
             true => "{word: {environment: WORD}}",
             false => "{token: {file: ./token}}",
@@ -250,18 +256,20 @@ impl Swarm {
             keep: &Vec::from_iter(given.keep.clone()),
             accept: &Vec::from_iter(given.accept.clone()),
         };
-        let mut project = protect::load(loading, &files, &running, |_| &self.disk)
-            .map_err(|it| it.to_string())?
-            .project;
+        let loaded = protect::load(loading, &files, &running, |_| &self.disk)
+            .map_err(|it| it.to_string())?;
+        let (mut project, mut warnings) = (loaded.project, loaded.warnings);
         refused(
             &[],
             &protect::keep_secrets(&mut project, &self.facts.deployed, &kept, &files),
         )?;
-        let mut warnings = Vec::new();
         if protect::traefik_routes(given.traefik_routes, &project, &self.facts.deployed)
             == Some(true)
         {
-            warnings = protect::replace_traefik_networks(&mut project, &self.networks);
+            warnings.extend(protect::replace_traefik_networks(
+                &mut project,
+                &self.networks,
+            ));
         }
         let mut stack = stack::convert(&project, &files, &mut Vec::new()).unwrap();
         let declared = Declared {
@@ -293,7 +301,9 @@ impl Swarm {
             );
             let report =
                 report.map_err(|(refusals, losses)| refused(&refusals, &losses).unwrap_err())?;
-            refused(&[], &report.losses)?;
+            self.losses = report.losses;
+            self.changes.clone_from(&report.changes);
+            refused(&[], &self.losses)?;
             record = report.record.filter(|_| facts.swarm.keeps_records);
             let rows = report
                 .decisions
@@ -305,6 +315,10 @@ impl Swarm {
                 + &[report.summary, report.changes].concat().join("\n");
         } else {
             protect::ensure_none_is_dropped(&project, &stack, &facts.deployed).map_err(text)?;
+            if facts.deployed.is_empty() && !flags.contains("--protect=false") {
+                protect::ensure_none_is_left(&project, &stack, &facts.swarm.volumes)
+                    .map_err(text)?;
+            }
         }
         let found = self.store_secrets(&mut stack);
         self.facts.swarm.record = record.and_then(|it| protect::completed(it, "app", &found));
@@ -312,7 +326,12 @@ impl Swarm {
             spec,
             ..Service::default()
         });
-        self.facts.deployed = deployed.collect();
+        let is_left_alone = |old: &Service| {
+            let is_orphan = stack.services.iter().all(|it| it.name != old.spec.name);
+            stack.disabled.contains(&old.spec.name) || (self.facts.keeps_orphans && is_orphan)
+        };
+        let left = self.facts.deployed.iter().filter(|it| is_left_alone(it));
+        self.facts.deployed = deployed.chain(left.cloned()).collect();
         Ok(())
     }
 

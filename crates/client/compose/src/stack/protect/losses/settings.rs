@@ -81,9 +81,7 @@ pub(in crate::stack::protect) fn lacking(
         }
     }
     // Without a list, only the loss of all files shows.
-    let has_none =
-        (found.entries.iter()).all(|it| it.path.is_empty() && it.kind == FileKind::Directory);
-    if before.is_some_and(|it| it.is_partial) && all.is_empty() && has_none && !may_be_empty {
+    if before.is_some_and(|it| it.is_partial) && all.is_empty() && !may_be_empty {
         all.insert(String::new(), Lack::Elsewhere);
     }
     for path in source
