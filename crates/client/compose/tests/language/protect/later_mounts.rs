@@ -159,6 +159,18 @@ fn a_service_that_a_deploy_leaves_alone_is_compared_once_it_changes() {
             "db /d misses named",
         ),
         (
+            "db named:/d; web > db? named:/d; web > db? named:/d; web > pg other:/d; web",
+            "pg /d misses named",
+        ),
+        (
+            "db named:/d; web > db? named:/d; web > remove db > db? named:/d; web > fill named > pg other:/d; web",
+            "",
+        ),
+        (
+            "db named:/d; web ./x:/w > db? named:/d; web ./x:/w > db? named:/d; web ./x:/w ./y:/d",
+            "",
+        ),
+        (
             "db /d; web > db? /d; web > db named:/d; web",
             "db /d misses db.at.d",
         ),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::stack_record::StackRecord;
+use api_types::stack_record::{RecordedMount, StackRecord};
 
 use super::carry::{self, Target};
 use super::mounts::{Part, Store, Use, paths, seen, uses};
@@ -466,6 +466,12 @@ pub(super) fn compare(
     superseded.dedup();
     superseded.truncate(MAX_SUPERSEDED);
     after.superseded = superseded;
+    // A service that profiles leave out has not left the files, so a later deploy must still compare its mounts.
+    let is_left_out = |mount: &&RecordedMount| {
+        let mut staying = sides.staying.iter();
+        staying.any(|it| it.record().as_ref() == Some(mount))
+    };
+    (after.mounts).extend(work.before.mounts.iter().filter(is_left_out).cloned());
     let leaves_data = !fallen.is_empty();
     work.warnings.extend(warnings);
     (losses, leaves_data)
