@@ -10,7 +10,7 @@ use std::fs::File;
 use std::path::Path;
 use std::time::SystemTime;
 use volume_fs::Server;
-use volume_fs::changes::{BLOCK, catalog_of, due_blocks};
+use volume_fs::changes::{BLOCK, WHOLE, catalog_of, due_blocks};
 
 /// The folders that the backup after a shortcut does not list again. Only backups and prunes change what it needs of
 /// them, and it notices a prune by the indexes.
@@ -68,7 +68,7 @@ pub(super) fn take(
                 .files
                 .get(&inode)
                 .filter(|it| it.size != size)
-                .map(|_| inode),
+                .map(|it| (inode, it.size.min(size) / BLOCK)),
         );
         Ok(())
     });
@@ -78,7 +78,13 @@ pub(super) fn take(
         .changes(Some(catalog.mark))
         .ok()
         .and_then(|it| it.files);
-    let is_tracked = written.is_some_and(|it| resized.iter().all(|inode| it.contains_key(inode)));
+    let is_tracked = written.is_some_and(|written| {
+        // If the server has changed a size, all blocks from the shorter end on count as written.
+        resized.iter().all(|(inode, first)| {
+            let last = written.get(inode).and_then(|it| it.ranges().last());
+            last.is_some_and(|it| it.start <= *first && it.end == WHOLE.end)
+        })
+    });
     if bytes > FEW_BLOCKS * BLOCK || !is_tracked {
         return Ok(None);
     }
