@@ -6,6 +6,8 @@ mod extremes;
 mod faults;
 mod kept;
 mod restic;
+mod tracked;
+mod whole;
 
 use crate::*;
 use images::tarball::{self, Entry, EntryKind};

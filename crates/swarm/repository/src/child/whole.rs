@@ -291,3 +291,21 @@ impl Reader<'_> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::fs::{FallocateFlags, fallocate};
+
+    /// Any other file is cut by its content, so that an insertion does not store its rest again.
+    #[test]
+    fn holes_are_skipped_only_if_they_are_large_and_most_of_the_file() {
+        for (data, size, is_skipped) in [(1, 34, true), (1, 31, false), (40, 74, false)] {
+            let file = tempfile::tempfile().unwrap();
+            fallocate(&file, FallocateFlags::empty(), 0, data << 20).unwrap();
+            file.set_len(size << 20).unwrap();
+            let found = holes(&file.metadata().unwrap());
+            assert_eq!(found.is_some(), is_skipped, "{data} of {size} MiB");
+        }
+    }
+}

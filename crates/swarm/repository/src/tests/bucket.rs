@@ -16,7 +16,13 @@ pub(super) struct State {
     /// What the names of the files that cannot be read begin with.
     pub(super) unreadable: Option<&'static str>,
     pub(super) ranges: Ranges,
+    /// The requests so far, such as `GET data/config` or `LIST data/index`.
+    pub(super) requests: Vec<String>,
+    pub(super) before_request: Option<Hook>,
 }
+
+/// Gets a request as [`State::requests`] has it, and may change the files.
+type Hook = Box<dyn FnMut(&str, &mut BTreeMap<String, Vec<u8>>) + Send>;
 
 /// How the server answers a request for a range.
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -103,6 +109,14 @@ fn between<'a>(text: &'a str, start: &str, ends: &str) -> Option<&'a str> {
 
 fn answer(head: &str, body: Vec<u8>, state: &mut State) -> (u16, Vec<u8>) {
     let key = between(head, "/bucket/", "?").unwrap();
+    let request = match between(head, "prefix=", "& ") {
+        Some(prefix) => format!("LIST {}", prefix.replace("%2F", "/").trim_end_matches('/')),
+        None => format!("{} {key}", head.split(' ').next().unwrap()),
+    };
+    if let Some(hook) = &mut state.before_request {
+        hook(&request, &mut state.files);
+    }
+    state.requests.push(request);
     if !head.starts_with("GET") {
         match &mut state.changes_left {
             Some(0) => return (403, Vec::new()),

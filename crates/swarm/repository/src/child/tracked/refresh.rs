@@ -25,9 +25,9 @@ use volume_fs::changes::{BLOCK, BlockSet, WHOLE, catalog_of, due_blocks};
 /// stored.
 const MAX_PASSES: usize = 4;
 /// If fewer blocks than this have changed during a pass, no further pass is made, and the snapshot copies them. They make 64 MiB.
-pub(super) const FEW_BLOCKS: u64 = 512;
+pub(super) const FEW_BLOCKS: u64 = if cfg!(test) { 8 } else { 512 };
 /// The most files that a volume with a catalog may have. The daemon gets a list of them, which must fit into one frame.
-const MAX_FILES: usize = 1_000_000;
+const MAX_FILES: usize = if cfg!(test) { 100 } else { 1_000_000 };
 
 fn unanswered(error: io::Error) -> Error {
     Error::other(format!("the volume's server does not answer: {error}"))
