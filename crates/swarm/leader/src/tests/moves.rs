@@ -56,7 +56,7 @@ impl Harness {
         store.apply(self.store.index() + 1, &[proposal]).outcomes[0].is_err()
     }
 
-    fn move_until(&mut self, phase: Phase, receiver: &str) {
+    pub(super) fn move_until(&mut self, phase: Phase, receiver: &str) {
         assert_eq!(self.ask_move("data", Some(receiver)), "");
         if phase > Phase::Copying {
             self.tell(receiver, "data", copied(Pass::First));

@@ -2,9 +2,12 @@
 
 use super::in_step::{SYNC, WRITE};
 use super::*;
+use crate::tests::copies::cache;
 use crate::volumes::expiry;
+use model::usage::HostUsage;
 use model::volume::backup::{BACKUP_LABEL, Saved, VolumeBackupChange};
-use model::volume::moves::{Fate, MoveChange, SPARE_LIFE};
+use model::volume::copies::{Copies, Usage, VolumeCopy};
+use model::volume::moves::{Fate, MoveChange, Phase, SPARE_LIFE};
 
 impl Swarm {
     /// The number of copies that would expire after this time, with these nodes short of room.
@@ -33,7 +36,12 @@ impl Swarm {
             .collect()
     }
 
+    /// Waits for the next backup, and ends it.
     fn end_backup(&mut self, saved: Saved) {
+        let limit = self.now + SECOND * 900;
+        while self.claim().backup_run().is_none() && self.now < limit {
+            self.pass(5);
+        }
         let (id, volume) = (self.claim().backup_run().unwrap().id.clone(), "data".into());
         let saved = Some(Saved {
             id: "a".into(),
@@ -179,11 +187,18 @@ fn with_a_destination_the_successor_needs_a_sound_backup_from_after_the_takeover
     s.end_backup(Saved::default());
     s.h.move_data_to("b");
     assert_eq!(s.expiring(SPARE_LIFE, &["a"]), 0);
-    while s.claim().backup_run().is_none() && s.now < SECOND * 900 {
-        s.pass(5);
-    }
+    s.end_backup(Saved {
+        shrunk_from: Some("large".into()),
+        ..Saved::default()
+    });
+    assert_eq!(s.expiring(SPARE_LIFE, &[]), 0, "the volume has shrunk");
     s.end_backup(Saved::default());
     assert_eq!(s.expiring(SPARE_LIFE, &[]), 1);
+    let yesterday = model::Timestamp(s.h.now.0 - 86_400_000_000_000);
+    assert!(
+        expiry::decide(&s.h.store, &["a".into()].into(), yesterday).is_empty(),
+        "a backup with a time in the future may be from before the takeover"
+    );
     let (volume, damage) = ("data".into(), Some("cut".into()));
     s.h.write(vec![Change::VolumeBackups(VolumeBackupChange::Checked {
         volume,
@@ -210,4 +225,82 @@ fn a_last_round_leaves_no_copy_that_expires() {
     s.pass(5);
     assert!(s.claim().retired[0].is_handed_over);
     assert_eq!(s.expiring(SPARE_LIFE, &["a"]), 0);
+}
+
+#[test]
+fn nothing_expires_while_the_successor_starts_is_being_replaced_or_is_in_doubt() {
+    let troubles: [fn(&mut Swarm); 4] = [
+        |s| {
+            s.deploy(labelled(db(0), AUTO));
+            s.h.agents.get_mut("b").unwrap().silent = true;
+            s.h.update(&s.db, labelled(db(1), AUTO)).unwrap();
+            s.h.settle();
+            assert_eq!(s.h.store.tasks_using(s.claim()).count(), 1);
+        },
+        |s| {
+            s.h.apply(vec![Change::Standbys(StandbyChange::Begin {
+                id: "failover".into(),
+                standby: s.state().members[0].id.clone(),
+                is_forced: false,
+            })]);
+        },
+        |s| {
+            s.h.move_until(Phase::Copying, "c");
+        },
+        |s| {
+            let newer = crate::tests::copies::copy("newer", &[s.claim().mark.as_str()]);
+            let copies = Copies {
+                is_reported: true,
+                list: [newer].into(),
+                named: None,
+            };
+            let id = "c".into();
+            s.h.apply(vec![Change::SetNodeCopies { id, copies }]);
+        },
+    ];
+    for (case, trouble) in troubles.into_iter().enumerate() {
+        let mut s = Swarm::newest(AUTO);
+        s.h.move_data_to("b");
+        s.pass(5);
+        assert_eq!(s.expiring(SPARE_LIFE, &[]), 1);
+        trouble(&mut s);
+        assert_eq!(s.expiring(SPARE_LIFE, &[]), 0, "{case}");
+    }
+}
+
+#[test]
+fn a_node_is_short_of_room_if_its_standby_fails_and_the_volume_would_leave_less_than_a_fifth_free()
+{
+    let mut s = Swarm::newest(AUTO);
+    let sized = |copy, bytes| VolumeCopy {
+        usage: Some(Usage {
+            bytes,
+            written_at: model::Timestamp(0),
+        }),
+        is_settled: false,
+        ..copy
+    };
+    let mut status = s.status();
+    let own = sized(VolumeCopy::of(s.claim()), 100);
+    s.h.has("a", &[sized(cache(), 900), own]);
+    for (is_reachable, error, available, is_short) in [
+        (true, "full", Some(299), true),
+        (true, "full", Some(300), false),
+        (true, "full", None, false),
+        (true, "", Some(299), false),
+        (false, "full", Some(299), false),
+    ] {
+        (status.copies[0].is_reachable, status.copies[0].error) = (is_reachable, error.into());
+        let disk = available.map(|disk_available| HostUsage {
+            disk_total: 1000,
+            disk_available,
+            ..HostUsage::default()
+        });
+        let reports = BTreeMap::from_iter(disk.map(|it| ("c".into(), it.into())));
+        assert_eq!(
+            expiry::short_of_room(&s.h.store, std::slice::from_ref(&status), &reports),
+            BTreeSet::from_iter(is_short.then(|| "c".into())),
+            "{is_reachable} {error:?} {available:?}"
+        );
+    }
 }

@@ -1,7 +1,7 @@
 //! Synchronous standbys. The simulator tests the lists against real outboxes.
 
 use super::*;
-use model::volume::standby::{InStep, Served};
+use model::volume::standby::{InStep, Serve, Served};
 
 pub(super) const SYNC: &str = "sync=commit,failover=auto";
 
@@ -134,6 +134,10 @@ fn a_restarted_standby_has_the_commits_but_perhaps_not_the_writes() {
         };
         s.lose("a", 60);
         assert_eq!(s.claim().node.as_str(), primary);
+        if mode == "write" {
+            let obstacle = s.status().obstacle;
+            assert!(obstacle.contains("is not in step"), "{obstacle}");
+        }
     }
 }
 
@@ -403,4 +407,118 @@ fn the_other_synchronous_copies_are_overwritten_only_after_a_failover_with_all_c
         assert_eq!(s.claim().node.as_str(), "b");
         assert_eq!(s.state().members.contains(&other), is_in_step);
     }
+}
+
+#[test]
+fn a_listed_standby_whose_copy_is_of_another_term_is_not_in_step_and_does_not_take_over() {
+    let mut s = Swarm::newest("sync=commit");
+    assert!(s.status().copies[0].is_in_step);
+    s.edit = |_, _, report| {
+        let snapshots = report.copies.iter_mut().flat_map(|it| &mut it.snapshot);
+        snapshots.for_each(|it| it.term = "earlier".into());
+        true
+    };
+    s.lose("a", 60);
+    assert!(!s.status().copies[0].is_in_step);
+    s.fail_over("c", false);
+    s.pass(5);
+    assert_eq!(s.claim().node.as_str(), "a");
+}
+
+#[test]
+fn a_server_runs_alone_until_sync_begins_unless_its_writers_need_a_standby() {
+    let alone = Serve {
+        volume: "data".into(),
+        ..Serve::default()
+    };
+    for (label, runs_alone) in [
+        (AUTO, true),
+        (SYNC, true),
+        ("sync=commit,alone=wait", false),
+    ] {
+        let mut s = with_sync(AUTO);
+        s.h.update(&s.db, labelled(db(1), label)).unwrap();
+        assert_eq!(
+            s.exchange("a", s.report("a")).serve,
+            Vec::from_iter(runs_alone.then(|| alone.clone())),
+            "{label}"
+        );
+    }
+}
+
+/// Its standby could take over without being in step.
+fn with_max_loss(is_in_step: bool) -> Swarm {
+    let (h, id) = harness_with_db();
+    let mut s = Swarm::around(h, id, Feature::FailoverOptions.format());
+    s.h.settle();
+    s.has_server = true;
+    s.deploy(labelled(db(1), "sync=commit,failover=auto,max-loss=5m"));
+    if is_in_step {
+        ask(&mut s, "a");
+    }
+    s
+}
+
+/// Whether a failover begins before the lease ends, if the standby has not heard the lost primary for so long.
+fn fails_over_early<const SECONDS: u32>(s: &mut Swarm) -> bool {
+    s.edit = |_, _, report| {
+        (report.copies.iter_mut()).for_each(|it| it.silence = SECOND * SECONDS);
+        true
+    };
+    s.lose("a", 4);
+    s.state().failover.is_some()
+}
+
+#[test]
+fn a_failover_waits_for_no_lease_once_a_standby_in_step_has_not_heard_its_primary_for_3_seconds() {
+    let mut s = with_max_loss(true);
+    assert!(!fails_over_early::<2>(&mut s));
+    assert!(fails_over_early::<3>(&mut s));
+}
+
+#[test]
+fn the_silence_of_a_standby_that_is_not_in_step_does_not_hasten_a_failover() {
+    assert!(!fails_over_early::<60>(&mut with_max_loss(false)));
+}
+
+#[test]
+fn a_daemon_has_6_seconds_to_restart_before_a_standby_in_step_takes_over() {
+    let mut s = with_max_loss(true);
+    (s.h.absence_limit, s.h.answering) = (Some(SECOND * 60), ["a".into()].into());
+    s.h.connect(&"a".into());
+    s.pass(1);
+    s.leave(model::node::Away::Daemon);
+    assert!(!fails_over_early::<5>(&mut s));
+    assert!(fails_over_early::<6>(&mut s));
+}
+
+#[test]
+fn a_restart_leaves_a_standby_with_sync_commit_in_step() {
+    let mut s = with_max_loss(true);
+    s.edit = restarted;
+    s.pass(1);
+    assert!(s.status().copies[0].is_in_step);
+    assert_eq!(s.orders["a"].serve[0].incomplete, []);
+}
+
+#[test]
+fn a_manager_that_continues_alone_ends_the_failover_of_two_volumes_once() {
+    let mut s = with_sync(AUTO);
+    s.edit = |node, orders, report| {
+        report.served.push(Served {
+            volume: "logs".into(),
+            request: None,
+        });
+        keep_in_step(node, orders, report)
+    };
+    s.deploy(labelled(mounting(&db(1), "logs", false), "sync=commit"));
+    s.pass(10);
+    s.lose("a", 60);
+    let standby = s.state().members[0].node.clone();
+    assert_eq!(s.fail_over(standby.as_str(), false), "");
+    let changes = crate::volumes::standbys::empty_lists(&s.h.store);
+    assert_eq!(changes.len(), 3, "{changes:?}");
+    s.h.write(changes);
+    assert!(s.claim().failing_over().is_none());
+    assert_eq!(crate::volumes::standbys::empty_lists(&s.h.store), []);
 }
