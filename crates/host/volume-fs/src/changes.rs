@@ -344,4 +344,38 @@ mod tests {
         let again = ask(&mut tracker, None).mark;
         assert_eq!(blocks(&mut tracker, again), Some(Vec::new()));
     }
+
+    #[test]
+    fn nothing_is_recorded_before_the_first_reader_or_for_an_empty_write() {
+        let mut tracker = Tracker::new(1);
+        tracker.resize(7, 0);
+        assert!(!tracker.touch(7) && tracker.marks.is_empty());
+        let mark = ask(&mut tracker, None).mark;
+        tracker.overwrite(7, 5..5, BLOCK);
+        assert_eq!(blocks(&mut tracker, mark), Some(Vec::new()));
+    }
+
+    #[test]
+    fn a_set_has_only_the_blocks_of_its_ranges() {
+        let set = BlockSet::from_iter([5..6, 8..8, 1..3]);
+        assert_eq!(set.ranges(), [1..3, 5..6]);
+        let blocks = Vec::from_iter((0..10).filter(|it| set.contains(*it)));
+        assert_eq!(blocks, [1, 2, 5]);
+    }
+
+    #[test]
+    fn a_baseline_lacks_the_written_blocks_of_its_files_and_all_of_any_other() {
+        let baseline = Baseline {
+            mark: Tracker::new(1).now,
+            files: [7, 8].into(),
+            directories: BTreeSet::new(),
+            bytes: 0,
+        };
+        let some = BlockSet::from_iter([1..2, 4..5]);
+        let written = BTreeMap::from([(7, some.clone())]);
+        assert_eq!(
+            [7, 8, 9].map(|inode| baseline.lacks(inode, &written)),
+            [some, BlockSet::default(), BlockSet::from_iter([WHOLE])]
+        );
+    }
 }

@@ -1,5 +1,8 @@
 //! The records that one standby has not confirmed. They are sent again after a broken connection.
 
+#[cfg(test)]
+mod tests;
+
 use super::pace::Mean;
 use crate::wire::{CHUNK, Comparison, Range};
 use std::collections::{BTreeMap, VecDeque};

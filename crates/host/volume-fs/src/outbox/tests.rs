@@ -228,3 +228,103 @@ fn a_standby_that_keeps_stalling_stays_out_but_one_that_reconnects_returns() {
         assert_eq!(returns, if reconnects { 20 } else { 2 });
     }
 }
+
+#[test]
+fn only_a_member_has_a_session_and_none_outlasts_its_term() {
+    type Edit = fn(&mut Rig);
+    let cases: [(Edit, Option<u64>); 5] = [
+        (|rig| rig.state.list.version += 1, Some(SESSION)),
+        (|rig| rig.outbox.end(SESSION + 1), Some(SESSION)),
+        (|rig| rig.outbox.end(SESSION), None),
+        (|rig| rig.state.list.term = "next".into(), None),
+        (|rig| rig.state.members.clear(), None),
+    ];
+    for (case, (edit, session)) in cases.into_iter().enumerate() {
+        let mut rig = Rig::new(false);
+        edit(&mut rig);
+        rig.outbox.follow(Order::Replicate(rig.state.clone()));
+        assert_eq!(rig.outbox.session_of("b"), session, "{case}");
+        assert!(rig.outbox.begin("stranger", 9, rig.now).is_none());
+    }
+}
+
+#[test]
+fn a_record_for_catching_up_goes_only_to_its_own_standby() {
+    let mut rig = Rig::new(false);
+    rig.state.members.insert("c".into());
+    rig.outbox.follow(Order::Replicate(rig.state.clone()));
+    rig.outbox.begin("c", 8, rig.now).unwrap();
+    (rig.outbox).push(Some(8), Kind::Change, rig.now, |_| Vec::new());
+    rig.push(Kind::Change);
+    let frames = [SESSION, 8].map(|it| rig.outbox.queue(it).unwrap().take(9).len());
+    assert_eq!(frames, [1, 2]);
+}
+
+#[test]
+fn writers_that_need_a_standby_are_answered_once_one_is_listed_and_has_the_commit() {
+    let mut rig = Rig::new(true);
+    let commit = rig.push(Kind::Sync);
+    rig.confirm(commit);
+    assert!(!rig.outbox.is_confirmed(commit));
+    assert_eq!(rig.commit(), 1);
+    assert!(rig.outbox.is_confirmed(commit));
+    assert_eq!(rig.outbox.request(rig.now), None);
+}
+
+#[test]
+fn with_sync_write_each_change_waits_unless_a_later_one_waits_for_it() {
+    let mut rig = Rig::new(false);
+    rig.state.each_write = true;
+    rig.commit();
+    let delays = [false, true].map(|it| rig.outbox.delays_changes(rig.now, it));
+    assert_eq!(delays, [true, false]);
+}
+
+#[test]
+fn a_standby_is_not_listed_while_it_lacks_a_complete_copy_of_the_group() {
+    let mut rig = Rig::new(false);
+    for (incomplete, listed) in [(["b".into()].into(), 0), (BTreeSet::new(), 1)] {
+        rig.state.incomplete = incomplete;
+        rig.outbox.follow(Order::Replicate(rig.state.clone()));
+        assert_eq!(rig.commit(), listed);
+    }
+}
+
+#[test]
+fn a_new_server_keeps_a_standby_without_a_stream_listed_until_the_first_change() {
+    let mut rig = Rig::new(false);
+    rig.commit();
+    rig.outbox = Outbox::new("second".into());
+    rig.outbox.follow(Order::Replicate(rig.state.clone()));
+    assert_eq!(rig.commit(), 1);
+    rig.push(Kind::Change);
+    assert_eq!(rig.commit(), 0);
+}
+
+#[test]
+fn a_listed_standby_with_a_new_session_stays_listed_only_if_it_has_caught_up() {
+    for has_caught_up in [false, true] {
+        let mut rig = Rig::new(false);
+        rig.commit();
+        rig.outbox.begin("b", SESSION, rig.now).unwrap();
+        let last = (rig.outbox).push(Some(SESSION), Kind::Completion, rig.now, |_| Vec::new());
+        if has_caught_up {
+            rig.confirm(last);
+        }
+        let commit = rig.push(Kind::Sync);
+        assert_eq!(rig.commit(), usize::from(has_caught_up));
+        assert_eq!(rig.outbox.is_confirmed(commit), !has_caught_up);
+    }
+}
+
+#[test]
+fn writers_slow_down_for_a_standby_that_is_far_behind_unless_it_is_silent_or_too_slow() {
+    let mut rig = Rig::new(false);
+    for (only, is_congested) in [(Some(SESSION), false), (None, true)] {
+        (rig.outbox).push(only, Kind::Change, rig.now, |_| vec![0; 17 << 20]);
+        assert_eq!(rig.outbox.is_congested(rig.now), is_congested);
+    }
+    assert!(!rig.outbox.is_congested(rig.now + Duration::from_secs(1)));
+    rig.outbox.queue(SESSION).unwrap().is_too_slow = true;
+    assert!(!rig.outbox.is_congested(rig.now));
+}
