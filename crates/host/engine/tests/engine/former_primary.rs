@@ -165,6 +165,7 @@ async fn a_spare_copy_is_removed_only_as_it_was_left() {
     assert!(!engine.remove_spare(&same).unwrap(), "it was not marked");
     for name in [&same, &changed] {
         engine.mark_spare(name).unwrap();
+        assert!(!engine.remove_spare(name).unwrap(), "it has no fingerprint");
         engine.fingerprint_spare(name).unwrap();
     }
     fs::write(file(&host, &changed), "LOGS").unwrap();

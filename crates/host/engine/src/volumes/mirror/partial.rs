@@ -73,3 +73,44 @@ impl Partial {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::volumes::mirror::writes::tests::mock_server;
+    use serde_json::json;
+    use volume_fs::changes::WHOLE;
+
+    #[test]
+    fn a_partial_copy_leaves_out_only_what_the_backup_or_the_previous_pass_has_unchanged() {
+        let directory = tempfile::tempdir().unwrap();
+        let (server, changes) = mock_server(directory.path());
+        let baseline = Baseline {
+            mark: server.changes(None).unwrap().mark,
+            files: [7, 8].into(),
+            directories: [1, 2].into(),
+            bytes: 0,
+        };
+        let mut partial = Partial::new(server, baseline);
+        assert!(partial.begin_pass().is_err(), "the changes are unknown");
+        let ranges = json!([{"start": 0, "end": 1}, {"start": 3, "end": 4}]);
+        *changes.lock().unwrap() = json!({"files": {"7": ranges, "9": ranges}, "touched": [2]});
+        partial.begin_pass().unwrap();
+        let stored = [1, 2, 3].map(|inode| partial.has_directory(inode));
+        assert_eq!(stored, [true, false, false]);
+        let (written, none) = (BlockSet::from_iter([0..1, 3..4]), BlockSet::default());
+        for (inode, was_in_previous_pass, blocks) in [
+            (7, false, &written),
+            (8, false, &none),
+            (9, false, &BlockSet::from_iter([WHOLE])),
+            (9, true, &written),
+            (10, true, &none),
+        ] {
+            let read = partial.to_read(inode, was_in_previous_pass);
+            assert_eq!(&read, blocks, "{inode} {was_in_previous_pass}");
+        }
+        assert!(partial.check_still().is_err());
+        changes.lock().unwrap()["files"] = json!({});
+        partial.check_still().unwrap();
+    }
+}

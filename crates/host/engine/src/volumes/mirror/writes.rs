@@ -98,7 +98,7 @@ impl Writes {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::volumes::mirror::Sender;
     use serde_json::{Value, json};
@@ -110,7 +110,7 @@ mod tests {
     use volume_fs::changes::BLOCK;
 
     /// A server in this directory that reports the returned value as the changes since any mark.
-    fn mock_server(directory: &Path) -> (Server, Arc<Mutex<Value>>) {
+    pub(crate) fn mock_server(directory: &Path) -> (Server, Arc<Mutex<Value>>) {
         let listener = UnixListener::bind(directory.join("socket")).unwrap();
         let changes = Arc::new(Mutex::new(json!({"files": null, "touched": []})));
         let answered = Arc::clone(&changes);
@@ -216,5 +216,74 @@ mod tests {
         assert!(sender.writes.check_still().is_ok());
         changes.lock().unwrap()["files"] = first_block;
         assert!(sender.writes.check_still().is_err(), "during the pass");
+    }
+
+    #[test]
+    fn a_brief_pass_leaves_the_due_blocks_to_the_next_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let (server, changes) = mock_server(directory.path());
+        changes.lock().unwrap()["files"] = json!({});
+        let mut writes = Writes::default();
+        writes.begin_pass(None, false);
+        assert!(!writes.is_tracked());
+        writes.begin_pass(Some(server.clone()), false);
+        assert!(writes.is_tracked());
+        writes.due = 5..10;
+        writes.begin_pass(Some(server.clone()), true);
+        assert_eq!(writes.due, 10..10);
+        writes.begin_pass(Some(server), false);
+        assert!(writes.due.start == 10 && !writes.due.is_empty());
+    }
+
+    /// A file, and a pass before which nothing was written. Meanwhile the file's first block is, if `is_written`.
+    fn pass_with_file(directory: &Path, is_written: bool) -> (Writes, File) {
+        let (server, changes) = mock_server(directory);
+        let file = File::create(directory.join("file")).unwrap();
+        changes.lock().unwrap()["files"] = json!({});
+        let mut writes = Writes::default();
+        writes.begin_pass(Some(server.clone()), true);
+        writes.begin_pass(Some(server), true);
+        let inode = file.metadata().unwrap().ino() + u64::from(!is_written);
+        changes.lock().unwrap()["files"] = json!({inode.to_string(): [{"start": 0, "end": 1}]});
+        (writes, file)
+    }
+
+    #[test]
+    fn a_file_with_other_times_is_read_whole_unless_it_is_large_and_a_write_explains_them() {
+        for (has_same_times, size, is_written, is_skipped) in [
+            (true, 1, false, true),
+            (false, WORTH_A_CALL, true, true),
+            (false, WORTH_A_CALL, false, false),
+            (false, 1, true, false),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let (writes, file) = pass_with_file(directory.path(), is_written);
+            file.set_len(size).unwrap();
+            assert_eq!(
+                writes.of(&file.metadata().unwrap(), has_same_times),
+                is_skipped.then(BlockSet::default),
+                "{has_same_times} {size} {is_written}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_difference_is_untracked_unless_it_was_written_during_the_pass_or_its_file_is_deleted() {
+        for (blocks, is_deleted, is_untracked) in [
+            (&[0][..], false, false),
+            (&[0, 1], false, true),
+            (&[0, 1], true, false),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let (mut writes, file) = pass_with_file(directory.path(), true);
+            if is_deleted {
+                std::fs::remove_file(directory.path().join("file")).unwrap();
+            }
+            writes.judge(&file, blocks).unwrap();
+            assert_eq!(
+                writes.has_untracked, is_untracked,
+                "{blocks:?} {is_deleted}"
+            );
+        }
     }
 }

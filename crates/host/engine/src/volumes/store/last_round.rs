@@ -81,8 +81,11 @@ pub(crate) struct LastStreamedRound {
 impl LastStreamedRound {
     /// Call it before the stream is flushed, once the writers have stopped.
     pub(crate) fn begin(engine: &Engine, name: &str) -> Option<LastStreamedRound> {
-        let directory = engine.0.volumes.directory(name).ok()?;
-        Self::begin_in(&directory).filter(|it| rooted::has_reliable_times(&it.root) == Ok(true))
+        Self::begin_in(&engine.0.volumes.directory(name).ok()?)?.if_reliable()
+    }
+
+    fn if_reliable(self) -> Option<LastStreamedRound> {
+        (rooted::has_reliable_times(&self.root) == Ok(true)).then_some(self)
     }
 
     fn begin_in(directory: &Path) -> Option<LastStreamedRound> {
@@ -273,6 +276,24 @@ mod tests {
         let set_back =
             |_: &Path, round: &mut LastStreamedRound| round.began.1 += Duration::from_secs(1);
         assert_eq!(recorded(set_back), Some(false));
+        let set_back_less_than_has_passed =
+            |_: &Path, round: &mut LastStreamedRound| round.began.0 -= Duration::from_secs(10);
+        assert_eq!(recorded(set_back_less_than_has_passed), Some(false));
         assert_eq!(recorded(|directory, _| forget(directory)), None);
+    }
+
+    #[test]
+    fn a_streamed_round_proves_nothing_on_a_file_system_whose_times_may_hide_a_write() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join("_data")).unwrap();
+        let begin = || LastStreamedRound::begin_in(directory.path()).unwrap();
+        let has_times = rooted::has_reliable_times(&begin().root).unwrap();
+        assert_eq!(begin().if_reliable().is_some(), has_times);
+        let root = File::open("/proc").unwrap();
+        assert!(
+            LastStreamedRound { root, ..begin() }
+                .if_reliable()
+                .is_none()
+        );
     }
 }
