@@ -400,6 +400,23 @@ pub enum Order {
     },
 }
 
+impl Order {
+    /// The name of the spare copy that the order is about, whether or not that has expired.
+    pub fn spare(&self) -> Option<&str> {
+        match self {
+            Order::Retire { name, fate, .. } if *fate != Fate::Kept => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Whether the node deletes [that copy](Self::spare), after it has tried to record its fingerprint. That takes long, so
+    /// the leader may have taken the order back: `in_force` has the orders as they are afterwards.
+    pub fn removes_spare(&self, has_fingerprint: bool, in_force: &[Order]) -> bool {
+        let is_expired = matches!(self, Order::Retire { fate, .. } if *fate == Fate::Expired);
+        is_expired && has_fingerprint && in_force.contains(self)
+    }
+}
+
 /// The node from which a volume is copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
@@ -533,5 +550,69 @@ mod tests {
     fn the_name_of_a_retired_copy_fits_a_directory_entry() {
         assert_eq!(retired_name("data", "0123456789"), "data.retired-98765432");
         assert!(retired_name(&"v".repeat(255), &"1".repeat(25)).len() <= 255);
+    }
+
+    #[test]
+    fn a_move_with_an_error_after_the_switch_reports_no_pause() {
+        let mut done = move_in(Phase::Done);
+        done.error = "its task did not start".into();
+        assert_eq!(done.pause(), None);
+    }
+
+    #[test]
+    fn the_error_of_an_older_manager_tells_whether_another_receiver_may_succeed() {
+        // The results are for a move that has not stopped the tasks, and for one that has.
+        for (phase, error, expected) in [
+            (Phase::Failed, "on w2: the disk is full", [true, true]),
+            (Phase::Failed, "on w1: cannot read", [false, false]),
+            (Phase::Failed, Move::CANCELED, [false, false]),
+            (Phase::Failed, "it took too long", [true, false]),
+            (Phase::Done, "", [false, false]),
+        ] {
+            let may_succeed = [None, Some(Timestamp(1))].map(|stopped_at| {
+                let mut ended = move_in(phase);
+                (ended.error, ended.stopped_at) = (error.into(), stopped_at);
+                ended.may_succeed_elsewhere()
+            });
+            assert_eq!(may_succeed, expected, "{error}");
+        }
+    }
+
+    #[test]
+    fn a_copy_is_spare_only_while_the_claim_has_the_mark_of_its_successor() {
+        let mut claim = crate::volume::claim::tests::claim();
+        let copy = Leftover {
+            id: "move".into(),
+            node: "w2".into(),
+            host: "w2".into(),
+            mark: "old".into(),
+            is_handed_over: false,
+            spare: Some(Spare {
+                since: Timestamp(0),
+                of: claim.mark.clone(),
+                is_expired: true,
+            }),
+        };
+        assert!(claim.spare(&copy).is_some());
+        claim.mark = "imported".into();
+        assert_eq!(claim.spare(&copy), None);
+    }
+
+    #[test]
+    fn a_node_removes_only_an_expired_copy_with_a_fingerprint_whose_order_still_stands() {
+        let retire = |fate| Order::Retire {
+            id: "move".into(),
+            volume: "data".into(),
+            mark: "old".into(),
+            name: "retired".into(),
+            fate,
+        };
+        let all = [Fate::Kept, Fate::Spare, Fate::Expired].map(retire);
+        let names = all.each_ref().map(Order::spare);
+        assert_eq!(names, [None, Some("retired"), Some("retired")]);
+        let removed = all.each_ref().map(|it| it.removes_spare(true, &all));
+        assert_eq!(removed, [false, false, true]);
+        assert!(!all[2].removes_spare(false, &all));
+        assert!(!all[2].removes_spare(true, &all[..2]));
     }
 }

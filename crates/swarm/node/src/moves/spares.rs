@@ -3,7 +3,7 @@
 //! Each step reads a whole tree's metadata, so this runs beside the other orders.
 
 use super::{Moves, with_engine};
-use model::volume::moves::{Fate, Order};
+use model::volume::moves::Order;
 use tokio::sync::watch;
 
 impl Moves {
@@ -12,19 +12,13 @@ impl Moves {
         while obeyed.changed().await.is_ok() {
             let orders = obeyed.borrow_and_update().clone();
             for order in orders {
-                let Order::Retire {
-                    name,
-                    fate: fate @ (Fate::Spare | Fate::Expired),
-                    ..
-                } = &order
-                else {
+                let Some(name) = order.spare() else {
                     continue;
                 };
-                let (own, recorded) = (name.clone(), name.clone());
+                let (own, recorded) = (name.to_owned(), name.to_owned());
                 let mut result =
                     with_engine(&self.engine, move |it| it.fingerprint_spare(&recorded)).await;
-                // The leader may have taken the order back meanwhile.
-                if result.is_ok() && *fate == Fate::Expired && obeyed.borrow().contains(&order) {
+                if order.removes_spare(result.is_ok(), &obeyed.borrow()) {
                     result =
                         with_engine(&self.engine, move |it| it.remove_spare(&own).map(drop)).await;
                 }

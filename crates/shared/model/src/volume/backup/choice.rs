@@ -272,7 +272,7 @@ mod tests {
     #[test]
     fn a_restore_takes_the_volumes_own_data_and_passes_over_no_other_silently() {
         #[rustfmt::skip]
-        let cases: [(&str, &str, &[&str], &str); 17] = [
+        let cases: [(&str, &str, &[&str], &str); 28] = [
             ("a clock was ahead", "s m", &["a s m 999 5", "b s m 1 5"], "b"),
             ("it has moved", "s n m", &["a - m 1 9", "b s n<m 2 5"], "b"),
             ("it moved after the swarm's backup", "s m", &["a s m 1 5", "b s n<m 2 5"], "b"),
@@ -290,6 +290,17 @@ mod tests {
             ("it was given up after the swarm's backup", "s m", &["a s m 1 9", "b s e 2 5"], "a?"),
             ("two lone hosts", "- local-1", &["a - local-1 1 5", "b - local-2 2 9"], "a!"),
             ("neither is this host", "-", &["a - local-1 1 5", "b - local-2 2 9"], "b?"),
+            ("it went back to the copy before a move", "r", &["a - n<m 1 5", "b - m 2 5"], "b"),
+            ("only one backup names its swarm", "r", &["a s m 1 5", "b - m 2 5"], "b"),
+            ("it moved twice after the swarm's backup", "s m", &["a - n 1 9", "b s o<n<m 2 5"], "b"),
+            ("two successors of one copy", "s", &["a s x<m 1 9", "b s y<m 2 5"], "b?"),
+            ("a clone links it to another volume", "s m", &["a s m 1 5", "b c m<x 2 5", "c s x 3 5"], "a?"),
+            ("it was small when it was given up", "s e", &["a s m 1 9", "b s m 2 3", "c s e 3 5"], "c!"),
+            ("it was given up beside a second swarm", "s e", &["a s m 1 9", "b t x 2 5", "c s e 3 5"], "c?"),
+            ("it was always empty", "s n m", &["a s m 1 0", "b s n<m 2 0"], "b"),
+            ("it is empty beside a second swarm", "s m", &["a s m 1 0", "b t x 2 9"], "a!"),
+            ("only another swarm has one", "r", &["a s m 1 5"], "a!"),
+            ("only its predecessor has one", "s e", &["a s m 1 5"], "a!"),
         ];
         for (case, owner, backups, expected) in cases {
             assert_eq!(chosen(owner, backups, None), expected, "{case}");
@@ -311,6 +322,31 @@ mod tests {
         let backups = ["a s first 1 9", "b s forgotten<first 2 9", &newest];
         for owner in [format!("s {} first", marks.join(" ")), "s".into()] {
             assert_eq!(chosen(&owner, &backups, None), "c", "{owner}");
+        }
+        for (other, expected) in [("b t clone<first 2 9", "c!"), ("b s y<x 2 9", "c?")] {
+            assert_eq!(chosen("s", &[other, &newest], None), expected, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_volume_owns_the_backups_of_its_swarm_and_its_own_from_before_swarms_were_named() {
+        let owner = Owner {
+            swarm: "s".into(),
+            lineage: vec!["m".into()],
+        };
+        for (swarm, lineage, is_own) in [
+            ("s", "m", true),
+            ("s", "x", true),
+            ("", "m", true),
+            ("", "x", false),
+            ("t", "m", false),
+        ] {
+            let backup = StoredBackup {
+                swarm: swarm.into(),
+                lineage: lineage.into(),
+                ..StoredBackup::default()
+            };
+            assert_eq!(owner.is_own(&backup), is_own, "{swarm} {lineage}");
         }
     }
 }

@@ -459,6 +459,9 @@ mod tests {
         story.claim("m");
         assert_eq!([story.chosen(None), story.chosen(Some(2))], ["c?b", "b!"]);
         assert_eq!(story.restore(Some("b"), true), "c");
+        // The second restore is recorded with `c`, which is no longer the volume's.
+        story.claim("om");
+        assert!(story.chosen(None).starts_with('b'));
     }
 
     #[test]
@@ -468,6 +471,9 @@ mod tests {
         assert_eq!(story.restore(Some("a"), false), "b");
         assert_eq!(story.restore(None, false), "a", "its data was in force");
         assert_eq!(story.chosen(None), "c!");
+        story.give_up();
+        assert_eq!(story.chosen(None), "c!");
+        assert_eq!(story.restore(None, false), "c", "these may differ again");
     }
 
     #[test]
@@ -498,6 +504,10 @@ mod tests {
         assert_eq!(story.chosen(None), "b?a");
         assert_eq!(story.restore(Some("a"), false), "b");
         assert!(story.chosen(None).starts_with("a!"));
+        story.claim("x");
+        story.back_up("x");
+        story.claim("e");
+        assert_eq!(story.chosen(None), "a?x", "a third volume has followed");
     }
 
     #[test]
@@ -505,5 +515,83 @@ mod tests {
         let mut story = Story::with("abc");
         (story.all[0].bytes, story.all[0].hold) = (9, Some(Hold::Shrunk));
         assert_eq!([story.chosen(None), story.chosen(Some(1))], ["c!a", "a"]);
+        story.all[1].hold = Some(Hold::Shrunk);
+        assert_eq!(story.chosen(Some(2)), "b!a", "it has shrunk twice");
+        story.all[2].bytes = 9;
+        assert_eq!(story.chosen(None), "c", "it has grown again");
+    }
+
+    #[test]
+    fn a_restore_of_its_own_backup_neither_holds_nor_rules_out_a_given_up_volumes() {
+        let mut story = Story::with("a");
+        story.all[0].bytes = 9;
+        story.claim("e");
+        story.back_up("bc");
+        assert_eq!(story.restore(Some("b"), false), "c");
+        assert_eq!(story.chosen(None), "b?a");
+    }
+
+    #[test]
+    fn a_restore_holds_no_backup_of_a_volume_that_it_does_not_replace() {
+        for (marks, held) in [("e", "c"), ("", "b")] {
+            let mut story = Story::with("ab");
+            story.claim("e");
+            story.back_up("c");
+            story.claim(marks);
+            assert_eq!(story.restore(Some("a"), false), held);
+        }
+    }
+
+    #[test]
+    fn a_restore_in_another_swarm_does_not_change_the_choice() {
+        let mut story = Story::with("ab");
+        story.restore(Some("a"), false);
+        let own = story.owner.clone();
+        story.owner.swarm = "t".into();
+        story.claim("x");
+        story.back_up("xy");
+        assert_eq!(story.restore(Some("x"), false), "y");
+        story.owner = own;
+        assert_eq!(story.chosen(None), "a!y");
+    }
+
+    #[test]
+    fn a_backup_that_was_released_is_not_held_again_by_a_restore_within_the_other_history() {
+        let mut story = Story::with("ab");
+        story.restore(Some("a"), true);
+        story.give_up();
+        assert_eq!(story.chosen(None), "a!b");
+        story.back_up("cd");
+        assert_eq!(story.restore(Some("c"), false), "d");
+    }
+
+    #[test]
+    fn a_failover_is_not_recorded_after_a_later_restore_or_if_its_copy_has_the_newest_backup() {
+        let mut story = Story::with("abc");
+        let fail_over = |story: &Story, at, copied| {
+            let [at, copied] = [at, copied].map(|hour: i64| Timestamp(hour * HOUR));
+            story.owner.fail_over(&story.all, at, copied)
+        };
+        assert_eq!(fail_over(&story, 4, 1).unwrap().passed, ["c", "b"]);
+        story.hour = 4;
+        story.restore(Some("b"), false);
+        assert_eq!(fail_over(&story, 4, 1), None);
+        story.back_up("d");
+        assert_eq!(fail_over(&story, 7, 6), None);
+    }
+
+    #[test]
+    fn only_the_restores_up_to_a_time_explain_the_choice_for_it() {
+        let mut story = Story::with("abc");
+        story.restore(Some("b"), true);
+        story.restore(Some("a"), false);
+        assert_eq!(story.chosen(Some(4)), "b?c");
+
+        let mut story = Story::with("ab");
+        story.restore(Some("a"), false);
+        story.back_up("cd");
+        story.restore(Some("c"), true);
+        story.restore(Some("d"), true);
+        assert_eq!(story.chosen(Some(5)), "d!b");
     }
 }

@@ -103,4 +103,16 @@ mod tests {
             );
         }
     }
+
+    #[test]
+    fn a_lineage_has_each_mark_once_and_its_origin_last() {
+        let mut claim = claim();
+        (claim.mark, claim.origin) = ("a".into(), Some("a".into()));
+        assert_eq!(claim.lineage(), ["a"]);
+        (claim.mark, claim.follows) = ("c".into(), vec!["b".into(), "a".into()]);
+        let lineage = claim.lineage();
+        assert_eq!(lineage, ["c", "b", "a"]);
+        let backups = [(&lineage[1], &lineage[2..])].into_iter();
+        assert_eq!(whole_lineage(&lineage, backups), lineage);
+    }
 }
