@@ -471,9 +471,12 @@ fn fails_over_early<const SECONDS: u32>(s: &mut Swarm) -> bool {
 
 #[test]
 fn a_failover_waits_for_no_lease_once_a_standby_in_step_has_not_heard_its_primary_for_3_seconds() {
-    let mut s = with_max_loss(true);
-    assert!(!fails_over_early::<2>(&mut s));
-    assert!(fails_over_early::<3>(&mut s));
+    assert!(fails_over_early::<3>(&mut with_max_loss(true)));
+}
+
+#[test]
+fn a_standby_that_still_hears_its_primary_does_not_hasten_a_failover() {
+    assert!(!fails_over_early::<2>(&mut with_max_loss(true)));
 }
 
 #[test]
