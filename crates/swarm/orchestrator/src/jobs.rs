@@ -157,14 +157,9 @@ fn start(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
         }
         let members = plan.slots.get(&key);
         let is_counted = members.is_some_and(live);
-        // A retry takes over from the last attempt even if the concurrency limit has been lowered; a new run does not.
-        // Its slots may be full before a node that still has tasks of the last run comes back.
-        let is_next_try = members.is_some_and(|members| {
-            let mut members = members.iter();
-            members.any(|m| is_live(m) && is_of_this_run(plan, m))
-        });
+        // Other slots may have taken this one's share while the node of its last task was down.
         let others = running - u64::from(is_counted);
-        if !is_next_try && others >= concurrent {
+        if others >= concurrent {
             continue;
         }
         running += u64::from(!is_counted);
