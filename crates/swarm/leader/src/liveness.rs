@@ -616,7 +616,8 @@ impl Leader {
                 .liveness
                 .hosts
                 .may_have_answered_since(&id, read - silence);
-            if cause == Cause::NewLeader && answers {
+            // A removed node gets no new deadline, so this one would stay due.
+            if cause == Cause::NewLeader && answers && step.view.node(&id).is_some() {
                 self.mark_away(
                     step,
                     &id,
