@@ -178,9 +178,10 @@ impl Leader {
     }
 
     /// Whether the loops must wait for a proposal in flight. The store would accept an assignment that follows a claim
-    /// which has just been given up, and the task would then start without a claim.
+    /// which has just been given up, and the task would then start without a claim. It would also accept the progress of
+    /// canaries that have just been promoted, and the whole update would then be judged by their number.
     pub(super) fn awaits_outcome(&self) -> bool {
-        !self.deciding.is_empty() || self.requests.gives_up_claim()
+        !self.deciding.is_empty() || self.requests.blocks_loops()
     }
 
     /// Runs the loops over the dirty objects and proposes their changes. The loops see the result once it is applied.

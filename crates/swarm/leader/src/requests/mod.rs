@@ -55,8 +55,8 @@ struct Waiting {
 #[derive(Default)]
 pub(super) struct Pending {
     waiting: BTreeMap<ProposalToken, Waiting>,
-    /// Those that give up a claim. Every step asks for them.
-    giving_up: BTreeSet<ProposalToken>,
+    /// Those that give up a claim or promote canaries. Every step asks for them.
+    blocking: BTreeSet<ProposalToken>,
     /// The networks that they create. Further ones avoid their subnets and VNIs, or only one per entry would succeed.
     networks: Vec<(ProposalToken, Network)>,
     /// The writers that they add to volumes. The state lacks them, and applying an entry does not check them.
@@ -64,12 +64,12 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    pub(super) fn gives_up_claim(&self) -> bool {
-        !self.giving_up.is_empty()
+    pub(super) fn blocks_loops(&self) -> bool {
+        !self.blocking.is_empty()
     }
 
     pub(super) fn abandon(&mut self, out: &mut Vec<Output>) {
-        self.giving_up.clear();
+        self.blocking.clear();
         self.networks.clear();
         self.writers.clear();
         for waiting in std::mem::take(&mut self.waiting).into_values() {
@@ -271,6 +271,8 @@ impl Leader {
             Err(error) => reply(step, token, Err(error)),
             Ok(((mut changes, written, writers), record)) => {
                 changes.extend(record);
+                let promotes =
+                    (changes.iter()).any(|it| matches!(it, Change::PromoteService { .. }));
                 let network = changes.iter().find_map(|change| match change {
                     Change::CreateNetwork(network) => Some(Network::clone(network)),
                     _ => None,
@@ -294,8 +296,8 @@ impl Leader {
                     again,
                     decisions,
                 };
-                if gives_up_claim {
-                    self.requests.giving_up.insert(proposed);
+                if gives_up_claim || promotes {
+                    self.requests.blocking.insert(proposed);
                 }
                 self.requests.waiting.insert(proposed, waiting);
             }
@@ -311,7 +313,7 @@ impl Leader {
         let Some(waiting) = self.requests.waiting.remove(&token) else {
             return;
         };
-        self.requests.giving_up.remove(&token);
+        self.requests.blocking.remove(&token);
         self.requests.networks.retain(|it| it.0 != token);
         self.requests.writers.remove(&token);
         match (outcome, waiting.again) {
