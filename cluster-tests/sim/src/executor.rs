@@ -156,6 +156,7 @@ impl World {
             };
             vec![Outcome::StartFailed(failure)]
         };
+        self.note_start(id);
         let Some(container) = self.hosts[host].containers.get_mut(id) else {
             return permanent("no such container");
         };

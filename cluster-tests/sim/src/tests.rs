@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 23] = [
+const REGRESSION_SEEDS: [u64; 31] = [
     302,
     343,
     664,
@@ -33,6 +33,14 @@ const REGRESSION_SEEDS: [u64; 23] = [
     4_700_000_965,
     5_000_000_070,
     5_000_000_155,
+    5_100_000_168,
+    5_100_001_868,
+    5_100_002_024,
+    5_100_002_374,
+    5_100_003_236,
+    5_100_003_789,
+    5_100_004_266,
+    5_100_005_272,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

@@ -8,7 +8,7 @@ use leader::what_if::{Facts, SpecDoubt, answer, doubted_specs};
 use model::routing::RoutingKey;
 use model::service::UpdateState;
 use model::what_if::{Effect, EffectKind, HostLoss};
-use model::{NodeId, Service, Timestamp};
+use model::{NodeId, Service, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
@@ -149,6 +149,22 @@ impl World {
         counts
     }
 
+    /// Notes an outage that ends with the start of this task, since it may be shorter than [`PERIOD`].
+    pub(super) fn note_start(&mut self, task: &TaskId) {
+        let Some(mut resumed) = self.resumed.take() else {
+            return;
+        };
+        let view = &self.checker.reference;
+        if let Some(service) = view.task(task).and_then(|it| view.service(&it.service))
+            && !self
+                .containers_of_services()
+                .contains_key(&service.spec.name)
+        {
+            resumed.push(service.spec.name.clone());
+        }
+        self.resumed = Some(resumed);
+    }
+
     fn routers(&self) -> Vec<&NodeId> {
         let hosts = self
             .hosts
@@ -194,10 +210,13 @@ impl World {
 
     /// Returns whether the rehearsal has ended.
     pub(super) fn observe(&mut self, mut rehearsal: Box<Rehearsal>) -> bool {
-        let (now, passed) = (
+        let (mut now, passed) = (
             self.containers_of_services(),
             self.now.since(rehearsal.began),
         );
+        for name in self.resumed.replace(Vec::new()).unwrap_or_default() {
+            now.remove(&name);
+        }
         let Rehearsal {
             host,
             had_router,

@@ -60,6 +60,8 @@ pub(super) struct World {
     script: Option<Vec<Line>>,
     /// The dry run that a script requested.
     pub(super) dry_run: Option<DryRun>,
+    /// During a rehearsal, the services that had no container at some time since they were last observed.
+    pub(super) resumed: Option<Vec<String>>,
 }
 
 impl World {
@@ -94,6 +96,7 @@ impl World {
             ended: false,
             script: None,
             dry_run: None,
+            resumed: None,
             rng,
             ids,
             network_rng: Rng::new(seed ^ 0x4e7),

@@ -19,6 +19,8 @@ use store::Store;
 
 /// The maximum clock skew between leaders.
 const SKEW: Duration = Duration::from_secs(4);
+/// The longest start of a simulated container, with its health check.
+const START: Duration = Duration::from_secs(5);
 
 /// The maximum time between two rebalancing moves.
 const BETWEEN_MOVES: Duration = Duration::from_secs(45);
@@ -440,6 +442,9 @@ impl AtRest<'_> {
     ) -> Result<SlotOutcome, String> {
         let view = self.view;
         let waits = task.start_after.is_some_and(|at| at + SKEW > self.now);
+        let has_just_waited = task
+            .start_after
+            .is_some_and(|at| at + SKEW + START > self.now);
         let lacks = secret_or_config::used_by(&task.spec.container)
             .iter()
             .any(|id| view.secret_or_config(id).is_none());
@@ -470,6 +475,10 @@ impl AtRest<'_> {
                 }
             }
             _ if task.desired == DesiredState::Ready && waits => Ok(SlotOutcome::Waits),
+            // The delay before a restart may outlast the time without faults.
+            _ if task.status.state < TaskState::Running && has_just_waited => {
+                Ok(SlotOutcome::Waits)
+            }
             TaskState::Accepted if lacks && task.status.message.starts_with("waiting for") => {
                 Ok(SlotOutcome::Blocked)
             }

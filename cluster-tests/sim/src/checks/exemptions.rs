@@ -371,6 +371,21 @@ fn under_stop_first_an_old_task_stays_only_if_its_own_successor_has_failed() {
 }
 
 #[test]
+fn a_task_is_starting_at_rest_only_just_after_its_restart_delay() {
+    for (seconds, is_accepted) in [(8, true), (9, false)] {
+        let mut history = History::without_tasks(spec("web", 1, UpdateOrder::StopFirst));
+        let mut task = history.create("first", 1, DesiredState::Running);
+        if let Change::CreateTask(task) = &mut task {
+            task.start_after = Some(NOW);
+        }
+        history.commit(vec![task]).unwrap();
+        let now = NOW + std::time::Duration::from_secs(seconds);
+        let verdict = at_rest::check_service(&history.store, history.service(), now);
+        assert_verdict(verdict, is_accepted, "has task first");
+    }
+}
+
+#[test]
 fn a_prepared_successor_waits_only_while_another_slot_is_held_up() {
     for is_held_up in [true, false] {
         let mut history = History::new(spec("web", 2, UpdateOrder::StopFirst));
