@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 31] = [
+const REGRESSION_SEEDS: [u64; 32] = [
     302,
     343,
     664,
@@ -41,6 +41,7 @@ const REGRESSION_SEEDS: [u64; 31] = [
     5_100_003_789,
     5_100_004_266,
     5_100_005_272,
+    5_200_000_269,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

@@ -2,6 +2,7 @@
 
 use super::failures::Failures;
 use super::pace::Pace;
+use super::turns::GradualDrains;
 use super::updates::Updates;
 use super::{CheckResult, Step, VIEW_AGE, at_rest, canaries, slots};
 use crate::volumes::database::cluster;
@@ -24,11 +25,12 @@ use store::Store;
 const NOW: Timestamp = Timestamp(0);
 const SERVICE: &str = "service";
 
-/// A log with the nodes `a` and `b` and one service, under the rules of slots, and of updates with their pace and failures.
+/// A log with the nodes `a` and `b` and one service, under the rules of slots, of drains, and of updates with their pace and failures.
 struct History {
     store: Store,
     updates: Updates,
     pace: Pace,
+    drains: GradualDrains,
     failures: Failures,
 }
 
@@ -132,6 +134,7 @@ impl History {
             store: swarm_of(&["a", "b"]),
             updates: Updates::default(),
             pace: Pace::default(),
+            drains: GradualDrains::default(),
             failures: Failures::default(),
         };
         let (id, spec) = (SERVICE.into(), spec.into());
@@ -164,6 +167,7 @@ impl History {
         slots::check(&step, &self.updates)?;
         self.updates.check(&step)?;
         self.pace.check(&step)?;
+        self.drains.check(&step)?;
         self.failures.check(&step)
     }
 
@@ -367,6 +371,25 @@ fn under_stop_first_an_old_task_stays_only_if_its_own_successor_has_failed() {
         changes.push(set_desired("second", DesiredState::Shutdown));
         history.commit(changes).unwrap();
         assert_verdict(history.at_rest(), is_successor, "runs an old task");
+    }
+}
+
+#[test]
+fn a_drain_exceeds_its_parallelism_only_for_a_task_that_has_exited() {
+    for has_exited in [true, false] {
+        let mut history = History::new(spec("web", 2, UpdateOrder::StartFirst));
+        history.place("second", 2, DesiredState::Running, TaskState::Running);
+        if has_exited {
+            (history.commit(vec![set_state("second", TaskState::Failed)])).unwrap();
+            history.place("late", 2, DesiredState::Running, TaskState::Running);
+            (history.commit(vec![set_desired("late", DesiredState::Shutdown)])).unwrap();
+        }
+        history.drain_start_first();
+        let moving = history.create("moving", 1, DesiredState::Running);
+        history.commit(vec![moving]).unwrap();
+        let mut changes = vec![history.create("next", 2, DesiredState::Ready)];
+        changes.extend(has_exited.then(|| set_desired("second", DesiredState::Shutdown)));
+        assert_verdict(history.commit(changes), has_exited, "2 tasks leave");
     }
 }
 

@@ -59,7 +59,11 @@ impl GradualDrains {
                         return false;
                     }
                     let tasks = view.tasks_in_slot(service, &SlotKey::Replica(*slot));
-                    tasks.iter().any(|t| t.meta.version == step.index)
+                    let mut changed = tasks.iter().filter(|t| t.meta.changed == step.index);
+                    // A task that has exited is replaced at once, also beside one that is still to stop.
+                    let is_restart = changed
+                        .any(|t| matches!(t.status.state, TaskState::Complete | TaskState::Failed));
+                    !is_restart && tasks.iter().any(|t| t.meta.version == step.index)
                 })
             });
             let fresh = step.is_fresh(node.meta.changed);
