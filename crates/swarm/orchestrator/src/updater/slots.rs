@@ -26,10 +26,14 @@ pub(crate) fn settle(plan: &mut ServicePlan<'_>) {
         let order = drain::order_of(plan, members).unwrap_or(update_order);
         let fresh = || wanted().filter(|(_, m)| !m.is_stale());
         // Overlapping updates can leave two tasks of older specs. One is enough to keep, and it should not be the one
-        // that must leave its node.
+        // that must leave its node, or whose node is silent.
         let running = || wanted().filter(|(_, m)| m.is_running());
-        let stays = |(_, m): &(usize, &Member)| m.placement != PlacementState::Leaving;
-        let old_but_running = || running().find(stays).or_else(|| running().next());
+        let old_but_running = || {
+            running().min_by_key(|(_, m)| {
+                let is = |state| m.placement == state;
+                (is(PlacementState::Silent), is(PlacementState::Leaving))
+            })
+        };
         let Some((keep, kept)) = fresh()
             .find(|(_, m)| m.is_running())
             .or_else(|| fresh().next())
