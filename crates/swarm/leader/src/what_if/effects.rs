@@ -163,8 +163,15 @@ impl Loss<'_> {
         let Some(first) = lost.first() else {
             return Vec::from_iter(left.iter().find_map(|task| self.pause_of(task)));
         };
+        // A task that finds no room now may get some in the simulation, where each job ends.
+        let has_waited = |task: &Task| {
+            let before = self.before.view.task(&task.id);
+            before.is_some_and(|it| it.placed_on().is_none() && !it.status.error.is_empty())
+        };
         let is_sure = |task: &&Task| {
-            !self.is_paused_by_lease(task) && self.doubt_about(service, task).is_none()
+            !self.is_paused_by_lease(task)
+                && !has_waited(task)
+                && self.doubt_about(service, task).is_none()
         };
         let then = Vec::from_iter(serving(&self.after, service).filter(is_sure));
         let filled = BTreeSet::from_iter(then.iter().map(|task| task.slot_key()));

@@ -275,7 +275,7 @@ fn a_new_canary_that_replaces_the_last_task_stops_its_service() {
         let mut s = Swarm::with(AUTO);
         let mut web = changed(&spec("web", Mode::Global), |task| {
             let placement = task.placement.get_or_insert_default();
-            placement.constraints = vec!["node.hostname!=a".into()];
+            placement.constraints = vec!["node.id!=a".into()];
         });
         web.update_canary = 1;
         web.update = Some(UpdateConfig {
