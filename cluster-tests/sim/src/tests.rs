@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 32] = [
+const REGRESSION_SEEDS: [u64; 35] = [
     302,
     343,
     664,
@@ -42,6 +42,9 @@ const REGRESSION_SEEDS: [u64; 32] = [
     5_100_004_266,
     5_100_005_272,
     5_200_000_269,
+    5_200_001_914,
+    5_200_002_331,
+    5_200_002_485,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

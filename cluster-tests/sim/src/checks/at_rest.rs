@@ -523,7 +523,7 @@ impl AtRest<'_> {
         !view.nodes().any(|node| {
             can_accept(view, &task.spec, node)
                 && task.node.as_ref().is_none_or(|own| *own == node.id)
-                && super::claims::claimed_node(view, task).is_none_or(|home| *home == node.id)
+                && super::claims::home(view, task).is_none_or(|home| *home == node.id)
                 && (most == 0 || copies(view, task, &node.id, |_| true) < most)
         })
     }

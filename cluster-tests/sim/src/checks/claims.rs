@@ -67,6 +67,15 @@ pub(super) fn claimed_node<'a>(view: &'a Store, task: &Task) -> Option<&'a NodeI
     Some(&view.claim(&volume(task)?)?.node)
 }
 
+/// The node to which a task's volume ties it. The replicas of a protected service claim the one that has their data.
+pub(super) fn home<'a>(view: &'a Store, task: &Task) -> Option<&'a NodeId> {
+    claimed_node(view, task).or_else(|| {
+        let (service, name) = (view.service(&task.service)?, volume(task)?);
+        let node = view.hosts_of_volume(&service.id, &name).next()?;
+        (view.claims_are_on() && service.spec.asks_for_protection()).then_some(&node.id)
+    })
+}
+
 /// Whether a move or a backup has paused the task's volume, or had when the leader decided.
 pub(super) fn is_paused(step: &Step<'_>, task: &Task) -> bool {
     let claim = volume(task).and_then(|name| step.view.claim(&name));

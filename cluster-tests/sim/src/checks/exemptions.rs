@@ -14,6 +14,7 @@ use model::service::{
     RevisionCause, Service, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
 };
 use model::task::{Placement, ReplaceReason, RestartCondition, RestartPolicy};
+use model::volume::backup::BACKUP_LABEL;
 use model::what_if::EffectKind;
 use model::{
     Availability, Change, Claim, ClaimState, DesiredState, Meta, Mode, NewTask, Node, NodeState,
@@ -390,6 +391,32 @@ fn a_drain_exceeds_its_parallelism_only_for_a_task_that_has_exited() {
         let mut changes = vec![history.create("next", 2, DesiredState::Ready)];
         changes.extend(has_exited.then(|| set_desired("second", DesiredState::Shutdown)));
         assert_verdict(history.commit(changes), has_exited, "2 tasks leave");
+    }
+}
+
+#[test]
+fn a_replica_waits_for_the_host_of_an_unclaimed_volume_only_if_it_is_protected() {
+    for is_protected in [true, false] {
+        let mut db = spec("db", 1, UpdateOrder::StopFirst);
+        constrain(&mut db, "node.hostname==b");
+        let label = (BACKUP_LABEL.to_owned(), "every=1h".to_owned());
+        db.labels = is_protected.then_some(label).into_iter().collect();
+        let mut history = History::new(db);
+        let changes = vec![
+            set_desired("first", DesiredState::Shutdown),
+            set_state("first", TaskState::Shutdown),
+            history.create("second", 1, DesiredState::Running),
+            Change::AttachTask {
+                id: "second".into(),
+                attachments: Vec::new(),
+                status: TaskStatus {
+                    error: "no suitable node".into(),
+                    ..TaskStatus::new(TaskState::Pending, NOW, "")
+                },
+            },
+        ];
+        history.commit(changes).unwrap();
+        assert_verdict(history.at_rest(), is_protected, "has task second");
     }
 }
 
