@@ -25,7 +25,8 @@ use suites::{Baseline, Suite, Test};
 const HOME: &str = "cluster-tests/mutants";
 /// Tests that run at once. Many of them wait more than they compute.
 const JOBS: usize = 3;
-/// A mutant meets the quickest tests of each package up to this time, and at least one. Only a survivor uses it all.
+/// A mutant meets all tests of its own package. Of each other one, it meets the quickest up to this time, and at least one.
+/// Only a survivor uses it all.
 const TIME_FOR_EACH_PACKAGE: Duration = Duration::from_secs(20);
 
 fn main() -> Result<()> {
@@ -101,7 +102,8 @@ fn is_caught(mutant: &Mutant, tests: &[(&Test, Baseline)]) -> Result<bool> {
         let is_first = !spent.contains_key(test.package.as_str());
         let spent = spent.entry(&test.package).or_default();
         *spent += baseline.duration;
-        if is_first || *spent <= TIME_FOR_EACH_PACKAGE {
+        let is_own = format!("/{}", mutant.name).contains(&format!("/{}/src/", test.package));
+        if is_own || is_first || *spent <= TIME_FOR_EACH_PACKAGE {
             tried += 1;
             if test.catches(mutant, baseline)? {
                 println!("caught by {} {}: {}", test.package, test.name, mutant.name);
