@@ -153,6 +153,18 @@ fn a_service_that_a_deploy_leaves_alone_is_compared_once_it_changes() {
             "orphans > db named:/d; cache ./x:/d > db named:/d > db named:/d; mail ./y:/d",
             "",
         ),
+        (
+            "orphans > db named:/d; web > web > db other:/d; web",
+            "db /d misses named",
+        ),
+        (
+            "orphans > db /d; web > web > db named:/d; web",
+            "db /d misses db.at.d",
+        ),
+        (
+            "orphans > db named:/d; web > web > db named:/d other:/d/s; web",
+            "db /d/s misses ./s of named",
+        ),
         ("db named:/d; web > db? other:/d; web ./y:/y", ""),
         (
             "db named:/d; web > db? named:/d; web > db other:/d; web",
