@@ -72,10 +72,7 @@ fn least_needed(plan: &ServicePlan<'_>, mut slots: Vec<SlotKey>, surplus: usize)
         return slots.into_iter().rev().take(surplus).collect();
     }
     if let Some(canaries) = &plan.canaries {
-        // A slot whose last task has ended before the update has no canary to keep, and another can take its place.
-        let is_in_use =
-            |slot: &SlotKey| (plan.slots[slot].iter()).any(|m| m.is_wanted() || m.current);
-        slots.retain(|slot| !(canaries.contains(slot) && is_in_use(slot)));
+        slots.retain(|slot| !canaries.contains(slot));
     }
     let running = |slot: &SlotKey| {
         plan.slots[slot]

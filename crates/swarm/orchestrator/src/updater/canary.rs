@@ -92,11 +92,16 @@ pub(crate) fn choose(plan: &mut ServicePlan<'_>) {
     plan.canaries = Some(chosen);
 }
 
-/// The occupied slots, and up to `limit` of those that this pass adds.
+/// The occupied slots, and up to `limit` of those that this pass adds. Slots whose last task has ended before the update
+/// are left to scaling down, which spares canaries and would otherwise remove running tasks.
 fn replica_slots(plan: &ServicePlan<'_>, replicas: usize, limit: usize) -> Vec<SlotKey> {
     let mut slots = plan.keys();
     slots.retain(|slot| slot::is_occupied(plan, slot));
     let missing = replicas.saturating_sub(slots.len());
+    let surplus = slots.len().saturating_sub(replicas);
+    let has_ended =
+        |slot: &mut SlotKey| !(plan.slots[slot].iter()).any(|m| m.is_wanted() || m.current);
+    slots.extract_if(.., has_ended).take(surplus).for_each(drop);
     let free = (1..).map(SlotKey::Replica);
     let free = free.filter(|slot| !slot::is_occupied(plan, slot));
     slots.extend(free.take(missing.min(limit)));

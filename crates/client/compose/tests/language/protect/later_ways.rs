@@ -110,7 +110,7 @@ fn a_part_of_a_named_volume_is_accepted_by_the_volumes_name() {
 }
 
 #[test]
-fn only_a_directory_inside_of_a_running_mount_is_no_loss_if_it_has_no_file() {
+fn only_a_directory_inside_of_a_running_mount_loses_nothing_if_it_has_no_file() {
     for (story, path, has_other) in [
         ("db named:/d > db other:/d", None, false),
         (
