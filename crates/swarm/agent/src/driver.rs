@@ -326,11 +326,15 @@ impl Driver {
     }
 
     /// Persists all steps of the pass in one write, then runs the rest of the batch. If the write fails, the batch is
-    /// kept and grows until a write succeeds.
+    /// kept and grows until a write succeeds, and only stops and removals go on.
     async fn execute(&mut self, pending: &mut PendingWork) {
         if !pending.writes.is_empty() && !self.write(pending).await {
             let new_statuses = self.blocked.new_statuses(pending, &self.worker);
             self.report(NO_ACK_SEQUENCE, &new_statuses);
+            // The task that has filled the disk must still be able to end.
+            for action in pending.take_endings() {
+                self.actions.begin(action);
+            }
             return;
         }
         self.blocked.written(pending, &self.worker);

@@ -71,14 +71,31 @@ impl PendingWork {
         !self.need_complete && !self.statuses.is_empty() && self.statuses.values().all(passes)
     }
 
+    /// Takes the stops and removals that no other action of their task precedes. They need no record: after a restart,
+    /// nothing starts before a manager has listed it.
+    pub(super) fn take_endings(&mut self) -> Vec<Action> {
+        let mut waiting = BTreeSet::new();
+        let may_begin = |action: &mut Action| {
+            if !matches!(action, Action::Stop(_) | Action::Remove(_)) {
+                waiting.insert(task_of(action).clone());
+            }
+            !waiting.contains(task_of(action))
+        };
+        self.actions.extract_if(.., may_begin).collect()
+    }
+
     /// Tasks with a pending write, action or report.
     pub(super) fn tasks(&self) -> BTreeSet<&TaskId> {
-        let acted = self.actions.iter().map(|action| match action {
-            Action::Prepare(task, _) => &task.id,
-            Action::Start(id) | Action::Stop(id) | Action::Remove(id) | Action::Reach(id, _) => id,
-        });
+        let acted = self.actions.iter().map(task_of);
         let written = self.writes.tasks.keys();
         written.chain(acted).chain(self.statuses.keys()).collect()
+    }
+}
+
+fn task_of(action: &Action) -> &TaskId {
+    match action {
+        Action::Prepare(task, _) => &task.id,
+        Action::Start(id) | Action::Stop(id) | Action::Remove(id) | Action::Reach(id, _) => id,
     }
 }
 
@@ -86,6 +103,24 @@ impl PendingWork {
 mod tests {
     use super::*;
     use model::Timestamp;
+
+    #[test]
+    fn a_stop_does_not_overtake_the_start_of_its_task() {
+        let mut pending = PendingWork {
+            actions: vec![
+                Action::Start("a".into()),
+                Action::Stop("a".into()),
+                Action::Stop("b".into()),
+            ],
+            ..PendingWork::default()
+        };
+        let taken = pending.take_endings();
+        assert!(matches!(&taken[..], [Action::Stop(id)] if id.as_str() == "b"));
+        assert!(matches!(
+            pending.actions[..],
+            [Action::Start(_), Action::Stop(_)]
+        ));
+    }
 
     #[test]
     fn exits_and_actions_are_never_held_back() {

@@ -204,6 +204,21 @@ async fn no_action_starts_before_the_journal_is_written() {
 }
 
 #[tokio::test]
+async fn a_task_is_stopped_and_removed_while_the_journal_cannot_be_written() {
+    let manager = Manager::start(SessionResponse::Lead).await;
+    let node = Node::default();
+    let _agent = node.start(&[&manager.addr]).await;
+    let mut session = open_session(&manager).await;
+    session.assign(1, true, &[task("a", Running)]).await;
+    session.wait_for_state("a", TaskState::Running).await;
+    node.journal.failures.store(usize::MAX, Ordering::SeqCst);
+    session.assign(2, true, &[task("a", Shutdown)]).await;
+    eventually("the stop", || node.host.called("stop a")).await;
+    session.assign(3, true, &[]).await;
+    eventually("the removal", || node.host.called("remove a")).await;
+}
+
+#[tokio::test]
 async fn tasks_report_journal_write_failures() {
     let manager = Manager::start(SessionResponse::Lead).await;
     let node = Node::default();
