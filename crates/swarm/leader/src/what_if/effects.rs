@@ -160,7 +160,9 @@ impl Loss<'_> {
         let is_lost =
             |task: &&Task| task.placed_on() == Some(&self.node.id) || self.is_paused_by_lease(task);
         let (lost, left): (Vec<_>, Vec<_>) = serving(self.before.view, service).partition(is_lost);
-        let Some(first) = lost.first() else {
+        let is_interrupted = self.interrupted.contains(&service.id);
+        let stopped = if is_interrupted { left.first() } else { None };
+        let Some(first) = stopped.or(lost.first()) else {
             return Vec::from_iter(left.iter().find_map(|task| self.pause_of(task)));
         };
         // A task that finds no room now may get some in the simulation, where each job ends.
@@ -176,8 +178,6 @@ impl Loss<'_> {
         let then = Vec::from_iter(serving(&self.after, service).filter(is_sure));
         let filled = BTreeSet::from_iter(then.iter().map(|task| task.slot_key()));
         let missing = lost.iter().find(|task| !filled.contains(&task.slot_key()));
-        let is_interrupted = self.interrupted.contains(&service.id);
-        let stopped = if is_interrupted { left.first() } else { None };
         if left.is_empty() || stopped.is_some() {
             let begins = |task: &Task| task.status.timestamp.since(self.before.facts.now);
             let earliest = then.iter().min_by_key(|task| begins(task));
@@ -189,7 +189,7 @@ impl Loss<'_> {
                     String::new(),
                 ),
                 (Some(_), None) => self.why_interrupted(service, first),
-                (None, _) => self.why_not_replaced(service, stopped.unwrap_or(first)),
+                (None, _) => self.why_not_replaced(service, first),
             };
             all.push(Effect::new(
                 EffectKind::Service,
