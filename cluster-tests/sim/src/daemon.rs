@@ -26,7 +26,7 @@ pub(super) struct Daemon {
     pub(super) synced: bool,
     backoff: Duration,
     /// The daemon crashes just before or after the nth journal write from now.
-    dies_at_write: Option<u32>,
+    pub(super) dies_at_write: Option<u32>,
 }
 
 impl Journal {

@@ -204,6 +204,10 @@ impl World {
             before: self.containers_of_services(),
             outages: BTreeMap::new(),
         };
+        // The answer is about one fault, and the death of a daemon may still be waiting for its next write.
+        for daemon in self.hosts.iter_mut().filter_map(|it| it.daemon.as_mut()) {
+            daemon.dies_at_write = None;
+        }
         self.lose_power(host);
         self.after(Duration::ZERO, Event::Observe(Box::new(rehearsal)));
     }

@@ -299,7 +299,15 @@ impl AtRest<'_> {
             SlotKey::Node(id) => {
                 let node = self.view.node(id);
                 let tasks = self.view.tasks_in_slot(&self.service.id, slot);
-                let is_new = |t: &Arc<Task>| t.is_wanted() && !is_dirty(self.service, t);
+                // A former canary that is to be the next one waits for its turn.
+                let waits = |t: &Arc<Task>| {
+                    let canary = self.service.canary.as_ref();
+                    canary.is_some_and(|it| t.spec_version >= it.since)
+                        && self.another_is_held_up(slot)
+                        && node.is_some_and(|node| satisfies(&self.service.spec.task, node))
+                };
+                let is_new =
+                    |t: &Arc<Task>| t.is_wanted() && (!is_dirty(self.service, t) || waits(t));
                 let spec = match tasks.iter().any(is_new) {
                     true => &self.service.spec,
                     false => self.service.serving_spec(),

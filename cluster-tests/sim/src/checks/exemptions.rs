@@ -551,6 +551,29 @@ fn a_former_canary_is_stopped_at_once_only_if_the_stable_spec_excludes_its_node(
     }
 }
 
+#[test]
+fn a_former_canary_stays_where_only_the_new_spec_runs_only_while_another_slot_is_held_up() {
+    for is_held_up in [true, false] {
+        let mut spec = spec("web", 1, UpdateOrder::StartFirst);
+        (spec.mode, spec.update_canary) = (Mode::Global, 1);
+        constrain(&mut spec, "node.hostname==b");
+        let mut history = History::without_tasks(spec.clone());
+        Arc::make_mut(&mut spec.task).placement = None;
+        history.update(spec);
+        history.place("canary", 0, DesiredState::Running, TaskState::Running);
+        history.update_image();
+        history.set_update_state(UpdateState::Updating).unwrap();
+        if is_held_up {
+            let mut waiting = history.create("other", 0, DesiredState::Ready);
+            if let Change::CreateTask(task) = &mut waiting {
+                (task.node, task.start_after) = (Some("b".into()), Some(NOW));
+            }
+            history.commit(vec![waiting]).unwrap();
+        }
+        assert_verdict(history.at_rest(), is_held_up, "should be empty");
+    }
+}
+
 /// The service `web` has stopped for a moment.
 fn short_outage() -> Outages {
     [((EffectKind::Service, "web".into()), WATCHED / 10)].into()
