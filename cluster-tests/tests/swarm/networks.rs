@@ -254,8 +254,9 @@ fn daemon_restart(cluster: &Cluster, api: &Api) -> Result<()> {
     for (service, (id, lines)) in ["counts", "asks"].iter().zip(before) {
         let (now, output) = more(service, lines.len())?;
         ensure!(now == id, "{service} was restarted");
-        let lost = output.iter().filter(|line| *line == "lost").count();
-        ensure!(lost == 0, "{lost} of {} requests were lost", output.len());
+        let others = Vec::from_iter(output.iter().enumerate().filter(|(_, it)| *it != "good"));
+        let is_lost = others.iter().any(|(_, line)| *line == "lost");
+        ensure!(!is_lost, "of {} lines: {others:?}", output.len());
     }
     for service in ["echo", "counts", "asks"] {
         api.delete(&format!("/services/{service}"))?;

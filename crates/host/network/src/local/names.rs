@@ -158,7 +158,8 @@ impl LocalNetworks {
                     true => self.0.upstreams.clone(),
                     false => Upstreams::given(servers).in_namespace(namespace.clone()),
                 };
-                let names = parts::Names::start(parts::Names::open(namespace).await?, upstreams)?;
+                let sockets = parts::Names::open(namespace).await?;
+                let names = parts::Names::start(sockets, &zone, upstreams)?;
                 let filter = old.map(|old| old.filter).unwrap_or_default();
                 (
                     Resolver {

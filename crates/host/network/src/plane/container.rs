@@ -213,7 +213,7 @@ impl Container {
                     sockets
                 }
             };
-            self.names = Some(Names::start(sockets, self.upstreams(host))?);
+            self.names = Some(Names::start(sockets, &view.zone, self.upstreams(host))?);
         }
         let resolver = self.names.as_ref().map(|names| {
             names.follow(&view.zone);

@@ -97,10 +97,15 @@ impl Names {
         Ok(namespace.run(open).await??)
     }
 
-    /// Starts the resolver with an empty zone. `upstreams` are queried from the host.
-    pub(crate) fn start(sockets: Sockets, upstreams: Upstreams) -> Result<Names, PlaneError> {
+    /// Starts the resolver, which at once answers the queries that wait in inherited sockets. `upstreams` are queried
+    /// from the host.
+    pub(crate) fn start(
+        sockets: Sockets,
+        zone: &Arc<Zone>,
+        upstreams: Upstreams,
+    ) -> Result<Names, PlaneError> {
         let port = sockets.port();
-        let (zone, changes) = watch::channel(Arc::default());
+        let (zone, changes) = watch::channel(Arc::clone(zone));
         Ok(Names {
             port,
             zone,

@@ -31,8 +31,7 @@ pub async fn resolve_without_daemon(dir: &Path, mut facts: Facts, kept: Vec<(Str
             };
             let container = Container::adopt(record, namespace, None);
             let view = views.of(planner.plan(), container.networks().cloned().collect());
-            let names = parts::Names::start(sockets, container.upstreams(&host))?;
-            names.follow(&view.zone);
+            let names = parts::Names::start(sockets, &view.zone, container.upstreams(&host))?;
             Ok::<_, PlaneError>(Some(names))
         };
         match start() {

@@ -6,6 +6,7 @@ use crate::dns::message::{Code, Question};
 use crate::dns::resolver::Limits;
 use crate::dns::sockets::{read_message, write_message};
 use crate::dns::{Resolver, Sockets, Upstreams, Zone};
+use crate::plane::parts::Names;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -158,6 +159,18 @@ async fn answers_over_both_transports() {
     }
     // The client sees that the reply is truncated, and retries over TCP.
     assert_eq!(fixture.query_udp("example.org A").await, "NOERROR TC");
+}
+
+#[tokio::test]
+async fn a_query_that_has_waited_for_the_resolver_is_answered_from_its_zone() {
+    let sockets = sockets();
+    let at = (Ipv4Addr::LOCALHOST, sockets.port());
+    let mut stream = TcpStream::connect(at).await.unwrap();
+    let query = question("web A");
+    write_message(&mut stream, &query).await.unwrap();
+    let zone = Arc::new(zone("web 10.0.1.2"));
+    let _names = Names::start(sockets, &zone, Upstreams::given([])).unwrap();
+    assert_eq!(next(&mut stream).await.unwrap(), "NOERROR 10.0.1.2");
 }
 
 #[tokio::test]
