@@ -122,13 +122,15 @@ fn remove(view: &Store, claim: &Claim, stays: bool) -> Result<Vec<Change>, Rejec
     let is_idle = claim.allows(Intent::Choose)
         && !claim.is_paused()
         && tasks.iter().all(|it| it.status.state < TaskState::Running);
-    if stays && is_idle {
-        // Tasks that have not started are dismissed instead of blocking the change. A service that keeps failing
-        // always has one, and an import has replaced the files by now.
-        changes.extend(tasks.into_iter().map(dismiss));
-    } else if let Some(why) = view.why_claim_must_stay(&ended) {
+    // Tasks that have not started do not block an import, which has replaced the files by now. A service that keeps
+    // failing always has one.
+    if !(stays && is_idle)
+        && let Some(why) = view.why_claim_must_stay(&ended)
+    {
         return precondition(why);
     }
+    // A frozen service keeps its tasks on a node that is down. They would use the former volume when that returns.
+    changes.extend(tasks.into_iter().map(dismiss));
     let volume = ended.volume;
     changes.push(Change::RemoveClaim { volume });
     Ok(changes)

@@ -134,6 +134,20 @@ fn an_import_takes_the_place_of_a_lost_hosts_volume_in_one_step() {
 }
 
 #[test]
+fn a_frozen_service_loses_its_task_on_the_lost_host_together_with_the_claim() {
+    let (mut h, id, first) = reported();
+    let lost = h.restore(h.store.snapshot());
+    h.all_report(&lost, &[("a", &first)]);
+    let freeze = model::backup::RecoveryChange::Freeze(id.clone(), "newer".into());
+    h.write(vec![Change::Recovery(freeze)]);
+    h.cut_off("a");
+    let is_wanted = |h: &Harness| h.store.tasks_of_service(&id).any(|it| it.is_wanted());
+    assert!(is_wanted(&h));
+    h.choose("c", "import").unwrap();
+    assert!(!is_wanted(&h));
+}
+
+#[test]
 fn the_copy_of_a_down_host_is_known_after_its_claim_is_given_up_and_to_the_next_leader() {
     for has_reported in [false, true] {
         let (mut h, id) = harness_with_db();
