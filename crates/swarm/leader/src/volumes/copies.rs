@@ -103,13 +103,19 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
     proposals
 }
 
-/// Marks the adopted claims whose nodes have reported the volume with the claim's mark, as after an import or a backup.
-/// Until then, any volume of that name passes for it, and its rounds would replace the standbys' copies.
+/// Marks the adopted claims whose volumes are known to have had the claim's mark, as after an import or a backup. Until
+/// then, any volume of that name passes for it, and its rounds would replace the standbys' copies.
 pub(crate) fn mark_reported(view: &Store) -> impl Iterator<Item = Change> {
-    let is_reported = |claim: &Claim| {
-        let node = view.node(&claim.node).filter(|it| it.copies.is_reported);
-        let mut copies = node.iter().flat_map(|it| it.copies.list.iter());
-        copies.any(|it| it.name == claim.volume && it.mark == claim.mark.as_str())
+    let reported = |node: &NodeId| {
+        let node = view.node(node).filter(|it| it.copies.is_reported);
+        node.into_iter().flat_map(|it| it.copies.list.iter())
+    };
+    let is_reported = move |claim: &Claim| {
+        let (volume, mark) = (&claim.volume, claim.mark.as_str());
+        let members = claim.standbys.iter().flat_map(|it| &it.members);
+        let mut of_standbys = members.flat_map(|it| reported(&it.node));
+        reported(&claim.node).any(|it| it.name == *volume && it.mark == mark)
+            || of_standbys.any(|it| it.volume == *volume && it.source() == Some(mark))
     };
     view.claims()
         .filter(move |claim| claim.state == ClaimState::Adopted && is_reported(claim))

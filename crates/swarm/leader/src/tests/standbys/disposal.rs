@@ -93,6 +93,27 @@ fn a_current_standby_stays_although_its_node_has_an_unrelated_copy() {
 }
 
 #[test]
+fn a_standby_copy_with_the_mark_of_an_adopted_claim_marks_that() {
+    let mut s = Swarm::newest(AUTO);
+    s.deploy(labelled(db(0), AUTO));
+    let write = Write::ClaimVolume {
+        volume: "data".into(),
+        node: "a".into(),
+        mark: "imported".into(),
+        replace: true,
+    };
+    s.h.execute(write).unwrap();
+    s.pass(5);
+    let model::volume::standby::Member { id, node, .. } = s.state().members[0].clone();
+    let earlier = s.claim().follows[0].clone();
+    for (source, is_marked) in [(earlier, false), ("imported".into(), true)] {
+        let copy = VolumeCopy::of_standby("data", id.as_str(), &[source]).unwrap();
+        s.h.has(node.as_str(), &[copy]);
+        assert_eq!(s.claim().state == model::ClaimState::Marked, is_marked);
+    }
+}
+
+#[test]
 fn a_standby_gets_no_round_after_a_restore_until_its_node_has_reported() {
     let mut s = Swarm::with(AUTO);
     let id = s.state().members[0].id.clone();
