@@ -78,7 +78,10 @@ impl Import<'_> {
             let mut discarded = claim.discarded.iter();
             let was_copied =
                 node.copies.is_reported && discarded.any(|it| it.mark == claim.mark.as_str());
-            return Ok(has_standby || was_copied || self.is_in_doubt || self.awaits_nodes);
+            // A spare copy would expire, although the imported files may lack its writes.
+            let has_spare = claim.retired.iter().any(|it| claim.spare(it).is_some());
+            let has_other = has_standby || was_copied || has_spare;
+            return Ok(has_other || self.is_in_doubt || self.awaits_nodes);
         }
         let why = if !self.is_lost && !self.is_in_doubt {
             format!(
@@ -124,6 +127,7 @@ mod tests {
     use super::*;
     use crate::volume::claim::tests::{claim, node};
     use crate::volume::copies::VolumeCopy;
+    use crate::volume::moves::Spare;
     use crate::volume::standby::Member;
 
     fn import<'a>(claim: &'a Claim, node: &'a Node) -> Import<'a> {
@@ -193,6 +197,31 @@ mod tests {
             });
             let replaces = import(&claim, &node).replaces_claim();
             assert_eq!(replaces, Ok(is_present && is_reported));
+        }
+    }
+
+    #[test]
+    fn an_import_in_place_gets_a_new_mark_if_an_old_copy_would_expire() {
+        let present = claim().mark;
+        for (of, expires) in [
+            (Some(present), true),
+            (Some("earlier".into()), false),
+            (None, false),
+        ] {
+            let (mut claim, node) = (claim(), node("w1"));
+            claim.retired.push(Leftover {
+                id: "move".into(),
+                node: "w2".into(),
+                host: "w2".into(),
+                mark: "earlier".into(),
+                is_handed_over: false,
+                spare: of.map(|of| Spare {
+                    since: crate::Timestamp(0),
+                    of,
+                    is_expired: false,
+                }),
+            });
+            assert_eq!(import(&claim, &node).replaces_claim(), Ok(expires));
         }
     }
 
