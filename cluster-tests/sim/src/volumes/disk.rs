@@ -39,6 +39,15 @@ pub(super) enum Lease {
 }
 
 impl Directory {
+    pub(super) fn has_writes_of(&self, other: &Directory) -> bool {
+        (other.writes.iter()).all(|(run, last)| self.writes.get(run) >= Some(last))
+    }
+
+    /// Whether its last write was that of an overruled host.
+    pub(super) fn has_overruled_write(&self) -> bool {
+        self.writes.values().any(|last| *last > self.written)
+    }
+
     /// Its files, in a new directory with this mark.
     pub(super) fn marked(self, mark: &str) -> Directory {
         Directory {

@@ -64,7 +64,7 @@ impl Hosts {
                 } else if !disk.has_mark(volume, mark) {
                     if *fate == Fate::Expired && disk.volumes.contains_key(name) {
                         let files = disk.volumes.remove(name);
-                        self.check_loss("expired", files);
+                        self.check_expiry(files);
                     } else if !disk.volumes.contains_key(name) {
                         self.tell_of_move(host, id, volume, News::Gone);
                     }

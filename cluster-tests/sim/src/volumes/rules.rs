@@ -6,7 +6,8 @@
 //! - A move switches a claim only to a copy with every write, while nothing can use the old one.
 //! - No automatic failover loses more than the policy allows, one after a last round loses nothing, and none undoes an
 //!   import.
-//! - Nothing deletes the last copy of a write, unless the operator has removed or replaced that copy.
+//! - Nothing deletes the last copy of a write, unless the operator has removed or replaced that copy. A backup does not count
+//!   as a copy, except [just after a fault](Hosts::check_expiry).
 //! - A backup, and so a prune, belongs to the claim's present node, and is the only one.
 
 #[cfg(test)]
@@ -18,7 +19,7 @@ use super::network::Message;
 use super::{Hosts, VOLUME};
 use model::volume::backup::{Phase, VolumeBackupChange};
 use model::volume::moves::{self, Move};
-use model::volume::standby::lease::LEASE;
+use model::volume::standby::lease::{EXPIRY, LEASE};
 use model::volume::standby::{Failover, Snapshot, Standbys};
 use model::{BackupRunId, Change, Claim, Mark, MoveId, NodeId, StandbyId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,8 @@ pub(super) struct History {
     unwanted: BTreeSet<StandbyId>,
     /// The failed moves whose source had shown that it still had the volume, before a fault took that.
     outlived: BTreeSet<MoveId>,
+    /// The last volume that a fault has taken, and when.
+    taken: (Directory, Timestamp),
     /// The time of the last write to [`VOLUME`] on a host that was not overruled.
     written_at: Timestamp,
     /// The node whose report of pruning a manager has accepted, by run.
@@ -285,9 +288,9 @@ impl Hosts {
         let Some(own) = self.all[host].disk.volumes.get(VOLUME) else {
             return;
         };
+        self.history.taken = (own.clone(), self.now);
         for ((_, id), copy) in self.all.iter().flat_map(|it| &it.disk.sealed) {
-            let has_all = (copy.writes.iter()).all(|(run, last)| own.writes.get(run) >= Some(last));
-            if has_all && (own.follows.contains(id) || own.written > copy.written) {
+            if own.has_writes_of(copy) && (own.follows.contains(id) || own.written > copy.written) {
                 self.history.outlived.insert(id.as_str().into());
             }
         }
@@ -296,6 +299,17 @@ impl Hosts {
     pub(super) fn check_discard(&mut self, id: &MoveId, files: Option<Directory>) {
         if !self.history.outlived.contains(id) {
             self.check_loss("discarded", files);
+        }
+    }
+
+    /// The leader needs up to [`EXPIRY`] to notice that a fault has taken the successor. The backup covers that time.
+    pub(super) fn check_expiry(&mut self, files: Option<Directory>) {
+        let (taken, at) = &self.history.taken;
+        let is_covered = files.as_ref().is_some_and(|it| {
+            self.now < *at + EXPIRY && taken.has_writes_of(it) && self.stored.has_writes_of(it)
+        });
+        if !is_covered {
+            self.check_loss("expired", files);
         }
     }
 

@@ -1,6 +1,6 @@
 //! A host's part in standby copies: leases, rounds and reservations.
 
-use super::disk::{Lease, StandbyCopy};
+use super::disk::{Directory, Lease, StandbyCopy};
 use super::host::Host;
 use super::network::Message;
 use super::{Hosts, VOLUME};
@@ -127,13 +127,24 @@ impl Hosts {
             let copy = self[host].disk.standbys.remove(id);
             self.check_deletion(id, copy.map(|it| it.files));
         }
-        // A real host also compares the copy with its own record of the last round.
         for name in &orders.superseded {
-            let files = self[host].disk.volumes.remove(name);
-            self.check_loss("deleted a superseded copy", files);
+            self.delete_superseded(host, name);
         }
         for id in &orders.retire {
             self.retire_standby(host, id);
+        }
+    }
+
+    /// A real host keeps any copy that has changed since its last round. This one notices only the writes of an overruled
+    /// task, so that the leader alone must be right about all others.
+    pub(super) fn delete_superseded(&mut self, host: usize, name: &str) {
+        let volumes = &mut self[host].disk.volumes;
+        if !volumes
+            .get(name)
+            .is_some_and(Directory::has_overruled_write)
+        {
+            let files = volumes.remove(name);
+            self.check_loss("deleted a superseded copy", files);
         }
     }
 

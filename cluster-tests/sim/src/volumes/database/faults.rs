@@ -9,7 +9,7 @@ use crate::volumes::network::LEADER;
 use leader::Input;
 use model::control::Write;
 use model::node::Away;
-use model::{Availability, Change, NodeState};
+use model::{Availability, Change, NodeId, NodeState};
 use std::time::Duration;
 
 /// Long enough for a standby to be replaced.
@@ -120,7 +120,7 @@ impl World {
             20..32 => self.cut([(primary, LEADER), (primary, DISPATCHER)]),
             32..38 => self.isolate(host),
             38..42 => self.cut([(host, DISPATCHER)]),
-            42..46 => self.prolong_absence(any),
+            42..46 => self.prolong_absence(&self.hosts[any].node.clone()),
             46..54 => self.restart_daemon(any),
             54..57 => self.reboot(host),
             57..63 => self.elect(),
@@ -157,8 +157,8 @@ impl World {
     }
 
     /// Makes a node that is down seem to have been so for long.
-    fn prolong_absence(&mut self, host: usize) {
-        let node = self.store.node(&self.hosts[host].node);
+    fn prolong_absence(&mut self, node: &NodeId) {
+        let node = self.store.node(node);
         let node = node.filter(|it| it.status.state == NodeState::Down && self.office.is_some());
         if let Some((id, mut status)) = node.map(|it| (it.id.clone(), it.status.clone())) {
             status.since = self.hosts.now - LONG_ABSENCE;
@@ -304,6 +304,10 @@ impl World {
         });
         if !has_ended {
             self.hosts.fail("a move or a backup's pause has not ended");
+        }
+        // A restored swarm may have a standby on a node whose host has joined again as another.
+        for node in Vec::from_iter(self.store.nodes().map(|it| it.id.clone())) {
+            self.prolong_absence(&node);
         }
         self.pass(40);
 

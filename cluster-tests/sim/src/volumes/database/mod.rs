@@ -125,8 +125,12 @@ pub fn run(seed: u64) -> Result<Counts, Box<Failure>> {
     trace.push(format!("{:?}", world.store.claim(VOLUME)));
     let copies = world.store.copies_of(VOLUME).into_iter();
     trace.extend(copies.map(|(node, it)| format!("{} has reported {it:?}", node.hostname())));
-    let tasks = world.store.tasks();
-    trace.extend(tasks.map(|it| format!("{:?} {:?} {:?}", it.node, it.desired, it.status)));
+    trace.extend(world.store.tasks().map(|it| {
+        let (service, created) = (&it.service_name, it.meta.created_at);
+        let (node, desired, status) = (&it.node, it.desired, &it.status);
+        format!("{service} {created:?} {node:?} {desired:?} {status:?}")
+    }));
+    trace.push(format!("{:?}", world.store.recovery()));
     Err(Box::new(Failure {
         seed,
         at: world.hosts.now.since(START),

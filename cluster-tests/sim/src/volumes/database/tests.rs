@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 16] = [
+const REGRESSION_SEEDS: [u64; 22] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -24,6 +24,12 @@ const REGRESSION_SEEDS: [u64; 16] = [
     4_400_000_014,
     4_600_000_175,
     4_800_000_288,
+    5_400_000_007,
+    5_400_000_153,
+    5_400_000_298,
+    5_400_001_090,
+    5_400_001_993,
+    5_400_003_039,
 ];
 
 /// What the default seeds must contain.

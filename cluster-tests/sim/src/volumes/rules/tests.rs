@@ -268,3 +268,35 @@ fn the_last_copy_is_discarded_only_if_the_source_had_outlived_the_move() {
         assert_eq!(is_rejected(&hosts, "no other copy"), !is_allowed);
     }
 }
+
+#[test]
+fn the_last_copy_expires_only_just_after_a_fault_and_with_a_backup() {
+    let almost = EXPIRY - Duration::from_millis(1);
+    // The time since the fault, and whether the lost volume and the backup have the copy's writes.
+    for (passed, was_successor, is_saved, is_allowed) in [
+        (almost, true, true, true),
+        (EXPIRY, true, true, false),
+        (almost, false, true, false),
+        (almost, true, false, false),
+    ] {
+        let mut hosts = two_copies();
+        hosts.stored = hosts[usize::from(is_saved)].disk.volumes[VOLUME].clone();
+        hosts.note_fault_of_disk(usize::from(was_successor));
+        hosts.now = hosts.now + passed;
+        let files = hosts[1].disk.volumes.remove(VOLUME);
+        hosts.check_expiry(files);
+        assert_eq!(is_rejected(&hosts, "no other copy"), !is_allowed);
+    }
+}
+
+#[test]
+fn a_host_keeps_a_superseded_copy_only_for_an_overruled_write() {
+    for is_overruled in [true, false] {
+        let mut hosts = two_copies();
+        hosts[1].is_overruled = is_overruled;
+        assert!(hosts.write(1, VOLUME));
+        hosts.delete_superseded(1, VOLUME);
+        assert_eq!(hosts[1].disk.volumes.contains_key(VOLUME), is_overruled);
+        assert_eq!(is_rejected(&hosts, "no other copy"), !is_overruled);
+    }
+}
