@@ -5,7 +5,7 @@
 need postgres python3 mkfs.ext4
 make_scratch
 chmod 755 "$scratch"
-[ -n "${STARLING_VOLUME_FS:-}" ] || compile run cargo build --release --locked -p volume-fs
+[ -n "${STARLING_VOLUME_FS:-}" ] || compile run cargo build --release --locked --workspace --bin starling-volume-fs
 cp "${STARLING_VOLUME_FS:-$(built release starling-volume-fs)}" "$scratch/server"
 postgres=$(dirname "$(printf '%s\n' /usr/lib/postgresql/*/bin/postgres | tail -n 1)")
 fs_tools=$(cargo_target_dir)/tools/fs

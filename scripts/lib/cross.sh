@@ -17,7 +17,7 @@ select_architecture() {
     fi
 }
 
-# build_for_architecture PROFILE [PACKAGE PROGRAM]  Sets binary.
+# build_for_architecture PROFILE [PACKAGE-OPTION PROGRAM]  Sets binary.
 build_for_architecture() {
     if [ -n "$emulator" ]; then
         [ -d "$(rustc --print target-libdir --target "$triple")" ] ||
@@ -25,7 +25,7 @@ build_for_architecture() {
         need "$machine-linux-gnu-gcc"
         export "CARGO_TARGET_$(echo "$triple" | tr 'a-z-' 'A-Z_')_LINKER=$machine-linux-gnu-gcc"
     fi
-    run cargo build --profile "$1" --target "$triple" --locked -p "${2:-starling}" --bin "${3:-starling}"
+    run cargo build --profile "$1" --target "$triple" --locked "${2:---package=starling}" --bin "${3:-starling}"
     binary=$(cargo_target_dir)/$triple/$1/${3:-starling}
 }
 

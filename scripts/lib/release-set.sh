@@ -41,14 +41,17 @@ begin_record() {
     [ -n "${STARLING_RELEASES:-}" ] || run scripts/released-binaries
     build_release
     export STARLING_BIN="$results/release/starling"
-    install -D "$(built release starling)" "$STARLING_BIN"
+    # Another run may be using it.
+    install -CD "$(built release starling)" "$STARLING_BIN"
     binary=$(sha256sum <"$STARLING_BIN" | cut -d ' ' -f 1)
     if [ "$state" = dirty ] || [ "$(head -n 1 "$record" 2>/dev/null)" != "$binary" ]; then echo "$binary" >"$record"; fi
 }
 
 ensure_same_tree() { [ "$(tree_state)" = "$state" ] || die "the work tree has changed during the run: return to $state, and run this again"; }
 
+# run_release_set NAME...
 run_release_set() {
+    for name; do set_names | grep -Fqx -- "$name" || die "the release's set has no case '$name': it has $(set_names | xargs)"; done
     [ -z "${STARLING_BIN:-}" ] || die "the release's set builds its own binary: unset STARLING_BIN"
     check_machine
     for variable in $(env | grep -Eo '^STARLING_\w+' | grep -Evx "STARLING_($KEPT_VARIABLES)"); do unset "$variable"; done
@@ -57,7 +60,7 @@ run_release_set() {
     ensure_same_tree
     exit_code=0 interrupted=''
     trap 'interrupted=1' INT TERM HUP
-    for name in $(set_names); do
+    for name; do
         [ -z "$interrupted" ] || break
         if grep -q "^$name " "$record"; then continue; fi
         say "$name: $(field "$name" 4)"
@@ -79,9 +82,11 @@ run_release_set() {
 release_main() {
     state=$(tree_state)
     record=$results/release/$state failures=''
+    # shellcheck disable=SC2046 # words on purpose
     case $* in
-    '') run_release_set ;;
+    '') run_release_set $(set_names) ;;
     --check) check_record ;;
-    *) die "usage: $self --release [--check]" ;;
+    -*) die "usage: $self --release [--check | NAME...]" ;;
+    *) run_release_set "$@" ;;
     esac
 }
