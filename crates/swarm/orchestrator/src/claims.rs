@@ -3,7 +3,7 @@
 use crate::plan::{Member, PlacementState, ServicePlan};
 use model::volume::backup::Phase;
 use model::{
-    Change, Claim, ClaimState, Feature, Node, NodeState, Service, Task, TaskState, Timestamp,
+    Change, Claim, ClaimState, Feature, Mark, Node, NodeState, Service, Task, TaskState, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -131,8 +131,21 @@ fn adopted(view: &Store, service: &Service, task: &Task, splits: &mut Splits) ->
         .filter(|v| v.is_claimed_by(&service.spec) && view.claim(&v.name).is_none())
         .filter(|v| !v.is_shared_in(&service.spec) || !is_split(&v.name))
         .filter(|v| !is_outdated(view, node, &v.name))
-        .map(|v| Claim::new(v.name.clone(), task, node, ClaimState::Adopted))
+        .map(|v| {
+            let (mark, service) = (unused_mark(view, &v.name, task), &task.service_name);
+            Claim::with_mark(v.name.clone(), mark, service, node, ClaimState::Adopted)
+        })
         .collect()
+}
+
+/// The task may have given its ID to an earlier claim. With that mark again, the volume would keep its place in the order
+/// of copies, before those that were chosen since.
+fn unused_mark(view: &Store, volume: &str, task: &Task) -> Mark {
+    let id = task.id.as_str();
+    if view.copies_of(volume).iter().any(|(_, it)| it.mark == id) {
+        return format!("{id}-{}", view.index()).into();
+    }
+    id.into()
 }
 
 /// The claims to create when claims are enabled: for each slot, the volumes of the running task or of the last one that

@@ -148,6 +148,15 @@ fn a_frozen_service_loses_its_task_on_the_lost_host_together_with_the_claim() {
 }
 
 #[test]
+fn a_task_that_gets_its_volume_claimed_again_does_not_reuse_the_mark() {
+    let (mut h, _, first) = reported();
+    h.set_volume_claims(false).unwrap();
+    h.set_volume_claims(true).unwrap();
+    assert_ne!(h.data().mark.as_str(), first.mark);
+    assert_eq!(h.data().follows, [first.mark]);
+}
+
+#[test]
 fn the_copy_of_a_down_host_is_known_after_its_claim_is_given_up_and_to_the_next_leader() {
     for has_reported in [false, true] {
         let (mut h, id) = harness_with_db();
