@@ -103,22 +103,26 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
     proposals
 }
 
-/// Marks the adopted claims whose volumes are known to have had the claim's mark, as after an import or a backup. Until
-/// then, any volume of that name passes for it, and its rounds would replace the standbys' copies.
+/// Whether the claimed volume is known to have had a mark that it would not lose again. Either a copy has the claim's own, as
+/// after an import or a backup, or a standby has copied a marked volume, and the claim's node has none.
+fn had_mark(view: &Store, claim: &Claim) -> bool {
+    let mut copies = view.copies_of(&claim.volume);
+    copies.retain(|(node, _)| node.copies.is_reported);
+    let is_lost = (view.node(&claim.node)).is_some_and(|node| {
+        node.copies.is_reported && node.copies.list.iter().all(|it| it.name != claim.volume)
+    });
+    copies.iter().any(|(node, copy)| {
+        let member = claim.standby_on(&node.id);
+        copy.source().unwrap_or(&copy.mark) == claim.mark.as_str()
+            || (is_lost && member.is_some_and(|it| copy.is_standby(&it.id)))
+    })
+}
+
+/// Marks the adopted claims whose volumes [have had a mark](had_mark). Until then, any volume of that name passes for the
+/// claimed one, and its rounds would replace the standbys' copies.
 pub(crate) fn mark_reported(view: &Store) -> impl Iterator<Item = Change> {
-    let reported = |node: &NodeId| {
-        let node = view.node(node).filter(|it| it.copies.is_reported);
-        node.into_iter().flat_map(|it| it.copies.list.iter())
-    };
-    let is_reported = move |claim: &Claim| {
-        let (volume, mark) = (&claim.volume, claim.mark.as_str());
-        let members = claim.standbys.iter().flat_map(|it| &it.members);
-        let mut of_standbys = members.flat_map(|it| reported(&it.node));
-        reported(&claim.node).any(|it| it.name == *volume && it.mark == mark)
-            || of_standbys.any(|it| it.volume == *volume && it.source() == Some(mark))
-    };
     view.claims()
-        .filter(move |claim| claim.state == ClaimState::Adopted && is_reported(claim))
+        .filter(|claim| claim.state == ClaimState::Adopted && had_mark(view, claim))
         .map(|claim| Change::MarkClaim {
             volume: claim.volume.clone(),
             mark: claim.mark.clone(),

@@ -93,23 +93,30 @@ fn a_current_standby_stays_although_its_node_has_an_unrelated_copy() {
 }
 
 #[test]
-fn a_standby_copy_with_the_mark_of_an_adopted_claim_marks_that() {
-    let mut s = Swarm::newest(AUTO);
-    s.deploy(labelled(db(0), AUTO));
-    let write = Write::ClaimVolume {
-        volume: "data".into(),
-        node: "a".into(),
-        mark: "imported".into(),
-        replace: true,
-    };
-    s.h.execute(write).unwrap();
-    s.pass(5);
-    let model::volume::standby::Member { id, node, .. } = s.state().members[0].clone();
-    let earlier = s.claim().follows[0].clone();
-    for (source, is_marked) in [(earlier, false), ("imported".into(), true)] {
-        let copy = VolumeCopy::of_standby("data", id.as_str(), &[source]).unwrap();
-        s.h.has(node.as_str(), &[copy]);
-        assert_eq!(s.claim().state == model::ClaimState::Marked, is_marked);
+fn an_adopted_claim_is_marked_if_its_standby_shows_that_the_volume_had_a_mark() {
+    // Whether the standby has copied the volume with the claim's mark, and whether the primary has lost that.
+    for (has_mark, is_lost) in [(false, false), (true, false), (false, true)] {
+        let mut s = Swarm::newest(AUTO);
+        s.deploy(labelled(db(0), AUTO));
+        let own = VolumeCopy::of(s.claim());
+        s.h.has("a", std::slice::from_ref(&own));
+        let write = Write::ClaimVolume {
+            volume: "data".into(),
+            node: "a".into(),
+            mark: "chosen".into(),
+            replace: true,
+        };
+        s.h.execute(write).unwrap();
+        s.pass(5);
+        let member = s.state().members[0].clone();
+        let source = if has_mark { "chosen".into() } else { own.mark };
+        let copy = VolumeCopy::of_standby("data", member.id.as_str(), &[source]).unwrap();
+        s.h.has(member.node.as_str(), &[copy]);
+        if is_lost {
+            s.h.has("a", &[]);
+        }
+        let is_marked = s.claim().state == model::ClaimState::Marked;
+        assert_eq!(is_marked, has_mark || is_lost);
     }
 }
 
