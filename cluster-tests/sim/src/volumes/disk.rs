@@ -39,6 +39,11 @@ pub(super) enum Lease {
 }
 
 impl Directory {
+    /// A directory that no claim has marked and no task has written to has taken the place of a volume that was lost.
+    pub(super) fn is_stray(&self) -> bool {
+        self.mark.is_empty() && self.written == 0
+    }
+
     pub(super) fn has_writes_of(&self, other: &Directory) -> bool {
         (other.writes.iter()).all(|(run, last)| self.writes.get(run) >= Some(last))
     }

@@ -116,6 +116,11 @@ impl Hosts {
     /// Tasks may from now on start without the writes that exist.
     pub(super) fn give_up_all(&mut self, kind: &'static str, host: usize) {
         self.note(kind, host);
+        self.give_up_until(u64::MAX);
+    }
+
+    /// The same for the copies that have no write after `written`.
+    pub(super) fn give_up_until(&mut self, written: u64) {
         let stored = self
             .all
             .iter_mut()
@@ -124,7 +129,9 @@ impl Hosts {
             Message::Round(_, _, Some(copy), _) => Some(&mut copy.files),
             _ => None,
         });
-        stored.chain(sent).for_each(|it| it.is_given_up = true);
+        stored
+            .chain(sent)
+            .for_each(|it| it.is_given_up |= it.written <= written);
     }
 
     /// An operator has decided without the hosts. Those that are only cut off may go on with the tasks that they have.
@@ -170,9 +177,8 @@ impl Hosts {
             });
         }
         let copy = self[receiver].disk.arrived(volume, mark);
-        // A directory that no claim has marked and no task has written to has taken the place of a volume that was lost.
         let left = self[source].disk.volumes.get(volume);
-        let left = left.filter(|it| !it.mark.is_empty() || it.written > 0);
+        let left = left.filter(|it| !it.is_stray());
         let is_whole = copy.is_some_and(|copy| left.is_none_or(|it| it.writes == copy.writes));
         let is_usable =
             self[source].users.contains_key(volume) || left.is_some_and(|it| !it.is_leaving);

@@ -309,7 +309,7 @@ impl Hosts {
             return false;
         }
         let old = standbys.insert(id.clone(), copy);
-        self.check_loss("round", old.map(|it| it.files));
+        self.check_loss("round", old.map(|it| it.files).filter(|it| !it.is_stray()));
         match moving {
             Some((moved, Pass::First)) => {
                 (self[host].daemon.passes).insert((moved.clone(), VOLUME.into(), Pass::First));

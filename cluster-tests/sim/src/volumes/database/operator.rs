@@ -310,13 +310,8 @@ impl World {
         self.hosts.remove_on_purpose(files);
         self.hosts.note("deleted", (host, &volume));
         // Whoever removes a copy by name gives up the writes in it.
-        for copy in self
-            .hosts
-            .all
-            .iter_mut()
-            .flat_map(|it| it.disk.volumes.values_mut())
-        {
-            copy.is_given_up |= Some(copy.written) <= written;
+        if let Some(written) = written {
+            self.hosts.give_up_until(written);
         }
     }
 

@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 22] = [
+const REGRESSION_SEEDS: [u64; 26] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -30,6 +30,10 @@ const REGRESSION_SEEDS: [u64; 22] = [
     5_400_001_090,
     5_400_001_993,
     5_400_003_039,
+    5_500_000_873,
+    5_500_002_686,
+    5_500_003_264,
+    5_500_003_438,
 ];
 
 /// What the default seeds must contain.

@@ -300,3 +300,36 @@ fn a_host_keeps_a_superseded_copy_only_for_an_overruled_write() {
         assert_eq!(is_rejected(&hosts, "no other copy"), !is_overruled);
     }
 }
+
+#[test]
+fn removing_a_copy_gives_up_only_a_standby_without_later_writes() {
+    for writes_again in [false, true] {
+        let mut hosts = two_copies();
+        let written = hosts[1].disk.volumes[VOLUME].written;
+        assert!(!writes_again || hosts.write(1, VOLUME));
+        copy_to_standby(&mut hosts);
+        hosts.note_copies(2);
+        hosts[1].disk.volumes.clear();
+        hosts.give_up_until(written);
+        hosts.start(0, VOLUME, &swarm_of(&NODES));
+        assert_eq!(is_rejected(&hosts, "has later writes"), writes_again);
+    }
+}
+
+#[test]
+fn a_round_replaces_the_last_copy_only_of_a_directory_that_was_never_the_volume() {
+    for (mark, written, is_allowed) in [("", 0, true), ("mark", 0, false), ("", 1, false)] {
+        let mut hosts = two_copies();
+        let lost = Directory {
+            mark: mark.into(),
+            written,
+            writes: [(0, 1)].into(),
+            ..Directory::default()
+        };
+        for files in [lost, Directory::default()] {
+            hosts[1].disk.volumes.insert(VOLUME.into(), files);
+            copy_to_standby(&mut hosts);
+        }
+        assert_eq!(is_rejected(&hosts, "no other copy"), !is_allowed);
+    }
+}
