@@ -157,6 +157,21 @@ fn a_task_that_gets_its_volume_claimed_again_does_not_reuse_the_mark() {
 }
 
 #[test]
+fn an_unknown_standby_of_a_copy_that_was_given_up_causes_doubt() {
+    for is_given_up in [false, true] {
+        let (mut h, id, first) = reported();
+        h.scale(&id, 0);
+        if is_given_up {
+            h.give_up().unwrap();
+        }
+        let lost = h.restore(h.store.snapshot());
+        let standby = VolumeCopy::of_standby("data", "id", std::slice::from_ref(&first.mark));
+        h.all_report(&lost, &[("a", &first), ("b", &standby.unwrap())]);
+        assert_eq!(h.store.is_in_doubt("data"), is_given_up);
+    }
+}
+
+#[test]
 fn the_copy_of_a_down_host_is_known_after_its_claim_is_given_up_and_to_the_next_leader() {
     for has_reported in [false, true] {
         let (mut h, id) = harness_with_db();

@@ -70,8 +70,17 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
             let mut follows = copy.follows.iter();
             copy.is_settled && claim.is_some_and(|it| follows.any(|mark| mark == it.mark.as_str()))
         };
+        // A copy that was given up may have been claimed again after the swarm's backup. Its standby is then the only sign.
+        let is_given_up_source = |other: &VolumeCopy, copy: &VolumeCopy| {
+            other.is_settled
+                && copy.source() == Some(&other.mark)
+                && claim.is_none_or(|it| it.mark.as_str() != other.mark)
+        };
+        let settles = |other: &VolumeCopy, copy: &VolumeCopy| {
+            other.succeeds(copy) && !is_unclaimed_import(other) && !is_given_up_source(other, copy)
+        };
         let (older, open): (Vec<Held<'_>>, Vec<Held<'_>>) = unsettled.partition(|&(node, copy)| {
-            (all.iter()).any(|(_, other)| other.succeeds(copy) && !is_unclaimed_import(other))
+            all.iter().any(|(_, other)| settles(other, copy))
                 || claim.is_some_and(|claim| gives_way(view, (node, copy), claim))
         });
         let mut changes = Vec::from_iter(settle(volume, older));
