@@ -72,6 +72,13 @@ pub fn stopped_tasks(
             let id = task.id.clone();
             changes.push(Change::SetDesired { id, desired });
         }
+        // The node's session tells that too, but by then the task may have passed for one that runs with a claim.
+        if status.state.is_terminal() && !task.status.state.is_terminal() {
+            let (id, mut status) = (task.id.clone(), status.clone());
+            crate::reports::shorten(&mut status.error);
+            (status.applied_at, status.unready) = (now, false);
+            changes.push(Change::SetTaskStatus { id, status });
+        }
     }
     changes
 }

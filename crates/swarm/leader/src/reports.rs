@@ -161,7 +161,7 @@ impl Leader {
     }
 }
 
-fn shorten(error: &mut String) {
+pub(crate) fn shorten(error: &mut String) {
     if error.len() > MAX_ERROR {
         let end = (0..=MAX_ERROR).rfind(|end| error.is_char_boundary(*end));
         *error = format!("{}…", &error[..end.unwrap_or(0)]);

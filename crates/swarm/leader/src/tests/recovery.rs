@@ -84,6 +84,21 @@ impl Harness {
 }
 
 #[test]
+fn a_task_that_its_node_has_seen_end_does_not_count_as_running_until_the_session() {
+    let mut h = Harness::new(&["a"]);
+    let web = h.create(replicated("web", 1));
+    h.settle();
+    let lost = h.restore(h.store.snapshot());
+    let mut has = inventory(&lost, &"a".into());
+    for (_, status) in has.tasks.values_mut() {
+        status.state = model::TaskState::Failed;
+    }
+    assert_eq!(h.running(&web).len(), 1);
+    h.write(stopped_tasks(&h.store, &"a".into(), &has, h.now));
+    assert!(h.running(&web).is_empty());
+}
+
+#[test]
 fn newer_tasks_run_on_and_changed_services_are_frozen_until_updated() {
     let mut h = Harness::new(&["a", "b"]);
     let names = ["restarted", "updated", "scaled", "again"];
