@@ -7,15 +7,16 @@
 //! - No automatic failover loses more than the policy allows, one after a last round loses nothing, and none undoes an
 //!   import.
 //! - Nothing deletes the last copy of a write, unless the operator has removed or replaced that copy. A backup does not count
-//!   as a copy, except [just after a fault](Hosts::check_expiry).
+//!   as a copy, except [just after a fault](Hosts::check_expiry). Standby copies are compared only
+//!   [as exactly as reports allow](Hosts::check_loss_of_standby).
 //! - A backup, and so a prune, belongs to the claim's present node, and is the only one.
 
 #[cfg(test)]
 mod tests;
 
-use super::disk::Directory;
+use super::disk::{Directory, StandbyCopy};
 use super::exchange::Answer;
-use super::network::Message;
+use super::network::{MAX_DELAY, Message};
 use super::{Hosts, VOLUME};
 use model::volume::backup::{Phase, VolumeBackupChange};
 use model::volume::moves::{self, Move};
@@ -39,6 +40,8 @@ pub(super) struct History {
     taken: (Directory, Timestamp),
     /// The time of the last write to [`VOLUME`] on a host that was not overruled.
     written_at: Timestamp,
+    /// The number of the last of those writes, by time.
+    writes: BTreeMap<Timestamp, u64>,
     /// The node whose report of pruning a manager has accepted, by run.
     pruners: BTreeMap<BackupRunId, NodeId>,
     /// The failovers that an operator has requested, knowing the age of the copy.
@@ -63,6 +66,7 @@ impl Hosts {
             files.written = tick;
             if volume == VOLUME {
                 self.history.written_at = self.now;
+                self.history.writes.insert(self.now, tick);
             }
         }
         true
@@ -281,11 +285,32 @@ impl Hosts {
 
     /// Once the operator has removed the label and the primary has outlived that, a loss is that of a volume without
     /// standbys, whether or not their deletion has come first.
-    pub(super) fn check_deletion(&mut self, id: &StandbyId, files: Option<Directory>) {
+    pub(super) fn check_deletion(&mut self, id: &StandbyId, copy: Option<StandbyCopy>) {
         match self.history.unwanted.contains(id) {
             true => self.note("deleted an unwanted standby", id),
-            false => self.check_loss("deleted a standby", files),
+            false => self.check_loss_of_standby("deleted a standby", copy),
         }
+    }
+
+    /// The leader compares standby copies by their reported ages. A late report makes one seem younger by its delay, so that
+    /// it passes for having the writes which another has from that time.
+    pub(super) fn check_loss_of_standby(&mut self, kind: &'static str, copy: Option<StandbyCopy>) {
+        let Some(StandbyCopy {
+            mut files, taken, ..
+        }) = copy
+        else {
+            return;
+        };
+        let earlier = self.history.writes.range(..=taken - MAX_DELAY).next_back();
+        let recent = earlier.map_or(0, |(_, tick)| *tick);
+        if !files.has_overruled_write() {
+            files.writes.retain(|run, _| *run <= recent);
+            files
+                .writes
+                .values_mut()
+                .for_each(|last| *last = recent.min(*last));
+        }
+        self.check_loss(kind, Some(files).filter(|it| !it.is_stray()));
     }
 
     /// A fault is about to take the host's volume. If it has outlived a failed move, by recording that in its chain or by a

@@ -125,7 +125,7 @@ impl Hosts {
         }
         for id in &orders.delete {
             let copy = self[host].disk.standbys.remove(id);
-            self.check_deletion(id, copy.map(|it| it.files));
+            self.check_deletion(id, copy);
         }
         for name in &orders.superseded {
             self.delete_superseded(host, name);
@@ -309,7 +309,7 @@ impl Hosts {
             return false;
         }
         let old = standbys.insert(id.clone(), copy);
-        self.check_loss("round", old.map(|it| it.files).filter(|it| !it.is_stray()));
+        self.check_loss_of_standby("round", old);
         match moving {
             Some((moved, Pass::First)) => {
                 (self[host].daemon.passes).insert((moved.clone(), VOLUME.into(), Pass::First));

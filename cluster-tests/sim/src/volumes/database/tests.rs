@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 26] = [
+const REGRESSION_SEEDS: [u64; 30] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -34,6 +34,10 @@ const REGRESSION_SEEDS: [u64; 26] = [
     5_500_002_686,
     5_500_003_264,
     5_500_003_438,
+    5_600_000_143,
+    5_600_003_932,
+    5_600_004_026,
+    5_700_001_770,
 ];
 
 /// What the default seeds must contain.

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::checks::exemptions::swarm_of;
-use crate::volumes::disk::{Lease, StandbyCopy};
+use crate::volumes::disk::Lease;
 use model::ClaimState;
 use model::volume::standby::{Job, Member, Orders, Peer, Standby};
 
@@ -47,8 +47,30 @@ fn the_last_copy_may_be_deleted_only_if_it_is_an_unwanted_standby() {
     for (deleted, is_allowed) in [("unwanted", true), ("other", false)] {
         let mut hosts = two_copies();
         hosts.history.unwanted.insert("unwanted".into());
-        let files = hosts[1].disk.volumes.remove(VOLUME);
-        hosts.check_deletion(&deleted.into(), files);
+        let copy = only_standby(&mut hosts, MAX_DELAY);
+        hosts.check_deletion(&deleted.into(), copy);
+        assert_eq!(is_rejected(&hosts, "no other copy"), !is_allowed);
+    }
+}
+
+/// Takes a standby copy of the second host's volume after this time, and loses that volume.
+fn only_standby(hosts: &mut Hosts, after: Duration) -> Option<StandbyCopy> {
+    hosts.now = hosts.now + after;
+    copy_to_standby(hosts);
+    hosts[1].disk.volumes.clear();
+    hosts[2].disk.standbys.remove("copy")
+}
+
+#[test]
+fn a_standby_may_lose_only_the_writes_that_a_late_report_can_hide() {
+    let almost = MAX_DELAY - Duration::from_millis(1);
+    for (after, is_allowed) in [(almost, true), (MAX_DELAY, false)] {
+        let mut hosts = two_copies();
+        hosts[0].disk.volumes = hosts[1].disk.volumes.clone();
+        hosts.now = hosts.now + LEASE;
+        assert!(hosts.write(1, VOLUME));
+        let copy = only_standby(&mut hosts, after);
+        hosts.check_loss_of_standby("round", copy);
         assert_eq!(is_rejected(&hosts, "no other copy"), !is_allowed);
     }
 }
