@@ -213,6 +213,13 @@ fn an_anonymous_volume_that_stays_mounted_is_missed_only_once() {
 }
 
 #[test]
+fn an_anonymous_volume_is_missed_although_another_one_was_inside_of_it() {
+    let mut swarm = deployed("db /d named:/d/b");
+    let refusal = swarm.deploy(&file("db /e named:/d/b"), "").unwrap_err();
+    has(&refusal, "export app_db.at.d | ");
+}
+
+#[test]
 fn a_renamed_service_gets_all_ways_on_at_once() {
     let mut swarm = deployed("db /d named:/e");
     swarm.facts.keeps_orphans = true;

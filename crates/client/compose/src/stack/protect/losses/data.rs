@@ -59,17 +59,17 @@ fn is_leftover(work: &Work<'_>, stack: &Stack, mount: &Use, all: &[Use]) -> bool
         .volumes
         .iter()
         .map(|it| &it.target);
-    let is_nested = |other: &Use| {
-        let [one, two] = [&other.target, &mount.target];
+    // Its files then are part of a mount that the file does have.
+    let is_around = |other: &Use| {
         other.service == mount.service
-            && one != two
-            && (below(one, two).or(below(two, one))).is_some()
+            && other.target != mount.target
+            && below(&mount.target, &other.target).is_some()
     };
     mount.part.volume() == Some(&names::anonymous_volume(&stack.name, key, &mount.target))
         && !written
             .chain(&declared.volumes)
             .any(|it| join("/", it) == mount.target)
-        && !all.iter().any(is_nested)
+        && !all.iter().any(is_around)
 }
 
 /// The anonymous volumes that a renamed service had inside of a volume that it keeps. Neither its file nor its image may
