@@ -24,6 +24,8 @@ pub(super) struct Mount {
     pub(super) source: Source,
     /// The source before the last change, to which a commit may return.
     pub(super) former: Option<Source>,
+    /// It has taken the place of an anonymous volume inside it, which stays mounted and keeps the rows.
+    pub(super) covers_anonymous: bool,
     pub(super) target: String,
     pub(super) in_override: bool,
     pub(super) tables: Vec<Table>,

@@ -124,7 +124,7 @@ impl Change {
 
     /// An anonymous volume belongs to one target of one service.
     fn endanger_if_anonymous(&mut self, mount: &Mount) {
-        if mount.source == Source::Anonymous {
+        if mount.source == Source::Anonymous || mount.covers_anonymous {
             self.endanger(mount);
         }
     }
@@ -225,6 +225,7 @@ impl<'a> Author<'a> {
         Mount {
             source,
             former: None,
+            covers_anonymous: false,
             target: format!("/srv/t{}/data", self.application.new_id()),
             in_override,
             tables: tables.into(),
@@ -339,6 +340,7 @@ impl<'a> Author<'a> {
         let source = Source::Named(format!("vol{}", self.application.new_id()), None);
         let mount = any(self.random, self.application.mounts())?;
         let parent = mount.target.strip_suffix("/data")?.to_owned();
+        mount.covers_anonymous = mount.source == Source::Anonymous;
         let subject = self.change.replace_source(mount, source);
         for table in &mut mount.tables {
             table.path.insert_str(0, "/data");
