@@ -73,6 +73,12 @@ impl World {
                         .for_each(|it| drop(self.set_availability(it, Availability::Active)));
                     true
                 }
+                // It quotes a task's error, which stays after its cause has ended, and says to update the service.
+                Kind::UpdatePaused if self.follow_advice(text, &mut done, 0) => {
+                    self.deploy(1);
+                    true
+                }
+                Kind::UpdatePaused => false,
                 _ => self.follow_advice(text, &mut done, 0),
             });
             if !is_followed {

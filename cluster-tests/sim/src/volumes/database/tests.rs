@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 30] = [
+const REGRESSION_SEEDS: [u64; 31] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -38,6 +38,7 @@ const REGRESSION_SEEDS: [u64; 30] = [
     5_600_003_932,
     5_600_004_026,
     5_700_001_770,
+    5_800_003_696,
 ];
 
 /// What the default seeds must contain.
