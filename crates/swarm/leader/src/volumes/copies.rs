@@ -109,7 +109,34 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
         }
         proposals.extend((!changes.is_empty()).then_some(changes));
     }
+    if let Some(recovery) = view.recovery() {
+        let from_backup = view.claims().filter(|it| it.meta.version <= recovery.epoch);
+        proposals.extend(from_backup.filter_map(|it| give_up_new(view, it)));
+    }
     proposals
+}
+
+/// Whether the claim's node has reported all its marked volumes, and none has this name.
+fn is_missing(view: &Store, claim: &Claim) -> bool {
+    view.node(&claim.node).is_some_and(|node| {
+        let Copies {
+            is_reported, list, ..
+        } = &node.copies;
+        let is_whole = *is_reported && node.has(Feature::Copies) && list.len() < MAX_COPIES;
+        is_whole && list.iter().all(|it| it.name != claim.volume)
+    })
+}
+
+/// Gives up a claim from the swarm's backup whose volume was yet to be created. It may have been created and lost since. An
+/// empty one with the same mark would then replace its standbys' copies.
+fn give_up_new(view: &Store, claim: &Claim) -> Option<Vec<Change>> {
+    let is_unused = claim.state == ClaimState::New
+        && is_missing(view, claim)
+        && !view.is_in_doubt(&claim.volume)
+        && view.why_claim_must_stay(claim).is_none()
+        && !view.tasks_using(claim).any(Task::is_wanted);
+    let volume = || claim.volume.clone();
+    is_unused.then(|| vec![Change::RemoveClaim { volume: volume() }])
 }
 
 /// Whether the claimed volume is known to have had a mark that it would not lose again. Either a copy has the claim's own, as
@@ -117,9 +144,7 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
 fn had_mark(view: &Store, claim: &Claim) -> bool {
     let mut copies = view.copies_of(&claim.volume);
     copies.retain(|(node, _)| node.copies.is_reported);
-    let is_lost = (view.node(&claim.node)).is_some_and(|node| {
-        node.copies.is_reported && node.copies.list.iter().all(|it| it.name != claim.volume)
-    });
+    let is_lost = is_missing(view, claim);
     copies.iter().any(|(node, copy)| {
         let member = claim.standby_on(&node.id);
         copy.source().unwrap_or(&copy.mark) == claim.mark.as_str()
