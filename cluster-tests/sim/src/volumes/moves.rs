@@ -41,7 +41,12 @@ impl Hosts {
                 volume,
                 mark,
                 follows,
+                adopted,
             } => {
+                let own = disk.volumes.get_mut(volume);
+                if let Some(files) = own.filter(|it| Some(&it.mark) == adopted.as_ref()) {
+                    (files.mark, files.follows) = (mark.clone(), follows.clone());
+                }
                 disk.install(volume, mark, follows);
                 if let Some(files) = disk.volumes.get_mut(volume).filter(|it| it.mark == *mark) {
                     files.is_leaving = false;

@@ -185,8 +185,15 @@ impl Moves {
                 volume,
                 mark,
                 follows,
+                adopted,
             } => {
                 let own = move |engine: &Engine| {
+                    if let Some(earlier) = adopted
+                        && engine.volume_mark(&volume)? == VolumeMark::Marked(earlier.clone())
+                    {
+                        engine.cancel_leaving(&volume, &earlier)?;
+                        engine.mark_volume(&volume, &mark)?;
+                    }
                     engine.install_copy(&mark, &volume)?;
                     engine.record_chain(&volume, &mark, &follows)?;
                     engine.cancel_leaving(&volume, &mark)

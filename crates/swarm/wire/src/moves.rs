@@ -190,6 +190,10 @@ impl Wire<pb::Order> for Order {
                 Order::Own { follows, .. } => follows.clone(),
                 _ => Vec::new(),
             },
+            adopted: match self {
+                Order::Own { adopted, .. } => adopted.clone().unwrap_or_default(),
+                _ => String::new(),
+            },
         }
     }
     fn from_wire(order: pb::Order) -> Result<Self, DecodeError> {
@@ -217,6 +221,7 @@ impl Wire<pb::Order> for Order {
                 volume,
                 mark,
                 follows: order.follows,
+                adopted: Some(order.adopted).filter(|it| !it.is_empty()),
             },
             Kind::Discard(_) => Order::Discard { id, volume },
             Kind::Retire(it) => Order::Retire {

@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 31] = [
+const REGRESSION_SEEDS: [u64; 33] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -39,6 +39,8 @@ const REGRESSION_SEEDS: [u64; 31] = [
     5_600_004_026,
     5_700_001_770,
     5_800_003_696,
+    5_900_002_075,
+    5_900_004_876,
 ];
 
 /// What the default seeds must contain.

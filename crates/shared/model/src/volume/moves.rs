@@ -376,6 +376,9 @@ pub enum Order {
         mark: String,
         /// The claim's chain.
         follows: Vec<String>,
+        /// The earlier mark of the copy that the claim has adopted. A volume that still has it gets the claim's. Nodes up to
+        /// 0.6.0 leave that to the next task.
+        adopted: Option<String>,
     },
     /// The move has failed: delete its copy. Nothing else deletes a sealed copy.
     Discard {

@@ -53,7 +53,8 @@ pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
     Ok(claims.into_values().map(create).collect())
 }
 
-/// Claims a volume that an operator has imported or chosen. The first task that uses it marks it.
+/// Claims a volume that an operator has imported or chosen. Its node marks it at once if it has an earlier mark, and
+/// else for the first task.
 pub(super) fn create(
     view: &Store,
     volume: String,

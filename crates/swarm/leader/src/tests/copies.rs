@@ -112,8 +112,16 @@ fn a_chosen_copy_is_marked_once_its_node_reports_the_mark_even_without_a_task() 
     h.scale(&id, 0);
     h.choose("a", "chosen").unwrap();
     assert_eq!(h.data().state, model::ClaimState::Adopted);
+    let marks = model::volume::moves::Order::Own {
+        volume: "data".into(),
+        mark: "chosen".into(),
+        follows: vec![first.mark.clone()],
+        adopted: Some(first.mark.clone()),
+    };
+    assert_eq!(h.orders_of("a"), [marks]);
     h.has("a", &[copy("chosen", &[&first.mark])]);
     assert_eq!(h.data().state, model::ClaimState::Marked);
+    assert_eq!(h.orders_of("a"), []);
 }
 
 #[test]
@@ -168,6 +176,22 @@ fn an_unknown_standby_of_a_copy_that_was_given_up_causes_doubt() {
         let standby = VolumeCopy::of_standby("data", "id", std::slice::from_ref(&first.mark));
         h.all_report(&lost, &[("a", &first), ("b", &standby.unwrap())]);
         assert_eq!(h.store.is_in_doubt("data"), is_given_up);
+    }
+}
+
+#[test]
+fn a_restored_swarm_creates_no_volume_with_the_mark_from_its_backup() {
+    for is_there in [true, false] {
+        let (mut h, id, first) = reported();
+        h.upgraded.insert("a".into());
+        h.connect(&"a".into());
+        h.scale(&id, 0);
+        let mut backup = h.store.snapshot();
+        Arc::make_mut(&mut backup.claims[0]).state = model::ClaimState::New;
+        let lost = h.restore(backup);
+        h.all_report(&lost, &[("a", &first)][..usize::from(is_there)]);
+        h.scale(&id, 1);
+        assert_eq!(h.data().mark.as_str() == first.mark, is_there);
     }
 }
 

@@ -122,6 +122,7 @@ fn the_task_runs_during_the_first_copy_and_starts_on_the_receiver_after_the_swit
         volume: "data".into(),
         mark: h.moved("data").id.to_string(),
         follows: Vec::new(),
+        adopted: None,
     };
     assert_eq!(h.orders_of("b"), [own]);
     assert!(matches!(&h.orders_of("a")[..], [Order::Retire { mark: old, .. }] if *old == mark));

@@ -2,7 +2,7 @@
 
 use super::disposal;
 use model::volume::moves::{Fault, Image, Move, MoveChange, News, Order, Pass, Report, Source};
-use model::{Change, Claim, Meta, NodeId, Operation};
+use model::{Change, Claim, ClaimState, Meta, NodeId, Operation};
 use scheduler::Mounter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -31,7 +31,9 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                 add(&copy.node, order);
             }
         }
-        if claim.moved.is_none()
+        let adopted = adopted_mark(view, claim);
+        if adopted.is_none()
+            && claim.moved.is_none()
             && claim
                 .standbys
                 .as_ref()
@@ -63,6 +65,7 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                     volume,
                     mark,
                     follows,
+                    adopted,
                 },
             );
         }
@@ -115,6 +118,17 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
         add(&moving.receiver, receive);
     }
     all
+}
+
+/// The earlier mark of an adopted claim's volume. Until that has the claim's, any volume of its name could take its place, and
+/// the task that would mark it may be long in coming.
+fn adopted_mark(view: &Store, claim: &Claim) -> Option<String> {
+    if claim.state != ClaimState::Adopted || view.is_in_doubt(&claim.volume) {
+        return None;
+    }
+    let copies = &view.node(&claim.node)?.copies.list;
+    let own = copies.iter().find(|it| it.name == claim.volume)?;
+    claim.follows.contains(&own.mark).then(|| own.mark.clone())
 }
 
 pub(crate) fn images<'a>(mounters: impl Iterator<Item = &'a Mounter<'a>>) -> Vec<Image> {

@@ -167,10 +167,11 @@ pub fn move_orders() -> BoxedStrategy<Vec<Order>> {
             pass: it.3,
             images: it.4,
         }),
-        (text(), text(), texts()).prop_map(|(volume, mark, follows)| Order::Own {
+        (text(), text(), texts(), text()).prop_map(|(volume, mark, follows, adopted)| Order::Own {
             volume,
             mark,
-            follows
+            follows,
+            adopted: Some(adopted).filter(|it| !it.is_empty())
         }),
         (id(), text()).prop_map(|(id, volume)| Order::Discard { id, volume }),
         (
