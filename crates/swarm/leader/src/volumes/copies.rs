@@ -198,7 +198,7 @@ fn follow(view: &Store, claim: &Claim, held: Held<'_>, is_recovering: bool) -> V
     let (node, copy) = held;
     let (claimed, is_elsewhere) = (VolumeCopy::of(claim), node.id != claim.node);
     let is_next = copy.succeeds(&claimed) || copy.mark == claimed.mark;
-    let is_idle = claim.allows(Intent::Choose) && !claim.is_paused() && !is_running(view, claim);
+    let is_idle = claim.allows(Intent::Change) && !claim.is_paused() && !is_running(view, claim);
     if !is_next || !is_idle || (is_elsewhere && !is_recovering) {
         return Vec::new();
     }

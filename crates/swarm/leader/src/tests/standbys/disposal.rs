@@ -121,6 +121,30 @@ fn an_adopted_claim_is_marked_if_its_standby_shows_that_the_volume_had_a_mark() 
 }
 
 #[test]
+fn a_newer_copy_on_the_primary_is_not_claimed_during_a_failover() {
+    let mut s = Swarm::with(AUTO);
+    s.deploy(labelled(db(0), AUTO));
+    s.restore(Some(&[s.standby_after(&[])]));
+    let mut state = s.h.store.snapshot();
+    let newer = crate::tests::copies::copy("newer", &[s.claim().mark.as_str()]);
+    let primary = state.nodes.iter_mut().find(|it| it.id == s.claim().node);
+    Arc::make_mut(primary.unwrap()).copies.list = [newer].into();
+    let proposals = |state| crate::volumes::copies::decide(&Store::restore(state), false).len();
+    assert_eq!(proposals(state.clone()), 1);
+    let standbys = Arc::make_mut(&mut state.claims[0]).standbys.as_mut();
+    standbys.unwrap().failover = Some(model::volume::standby::Failover {
+        id: "failover".into(),
+        from: "host-a".into(),
+        to: s.state().members[0].clone(),
+        is_forced: true,
+        since: s.h.now,
+        age: None,
+        error: String::new(),
+    });
+    assert_eq!(proposals(state), 0);
+}
+
+#[test]
 fn a_standby_gets_no_round_after_a_restore_until_its_node_has_reported() {
     let mut s = Swarm::with(AUTO);
     let id = s.state().members[0].id.clone();
