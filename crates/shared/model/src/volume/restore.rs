@@ -78,9 +78,10 @@ impl Import<'_> {
             let mut discarded = claim.discarded.iter();
             let was_copied =
                 node.copies.is_reported && discarded.any(|it| it.mark == claim.mark.as_str());
-            // A spare copy would expire, although the imported files may lack its writes.
-            let has_spare = claim.retired.iter().any(|it| claim.spare(it).is_some());
-            let has_other = has_standby || was_copied || has_spare;
+            // An old copy whose writes the volume has taken over would be deleted, although the imported files may lack them.
+            let mut retired = claim.retired.iter();
+            let has_old = retired.any(|it| it.is_handed_over || claim.spare(it).is_some());
+            let has_other = has_standby || was_copied || has_old;
             return Ok(has_other || self.is_in_doubt || self.awaits_nodes);
         }
         let why = if !self.is_lost && !self.is_in_doubt {
@@ -201,12 +202,13 @@ mod tests {
     }
 
     #[test]
-    fn an_import_in_place_gets_a_new_mark_if_an_old_copy_would_expire() {
-        let present = claim().mark;
-        for (of, expires) in [
-            (Some(present), true),
-            (Some("earlier".into()), false),
-            (None, false),
+    fn an_import_in_place_gets_a_new_mark_if_an_old_copy_would_be_deleted() {
+        // The mark for which the copy is spare.
+        for (of, is_handed_over, is_deleted) in [
+            (Some(claim().mark), false, true),
+            (Some("earlier".into()), false, false),
+            (None, true, true),
+            (None, false, false),
         ] {
             let (mut claim, node) = (claim(), node("w1"));
             claim.retired.push(Leftover {
@@ -214,14 +216,14 @@ mod tests {
                 node: "w2".into(),
                 host: "w2".into(),
                 mark: "earlier".into(),
-                is_handed_over: false,
+                is_handed_over,
                 spare: of.map(|of| Spare {
                     since: crate::Timestamp(0),
                     of,
                     is_expired: false,
                 }),
             });
-            assert_eq!(import(&claim, &node).replaces_claim(), Ok(expires));
+            assert_eq!(import(&claim, &node).replaces_claim(), Ok(is_deleted));
         }
     }
 
