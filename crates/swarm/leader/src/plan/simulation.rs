@@ -86,6 +86,15 @@ impl Simulation<'_> {
         }
     }
 
+    /// Leaves the jobs that have a node as they are, instead of completing them.
+    pub(crate) fn keep_jobs_running(&mut self) {
+        let state = &*self.state;
+        self.changed_tasks.retain(|id| {
+            let task = state.task(id).filter(|it| it.placed_on().is_some());
+            task.is_none_or(|it| it.desired != model::DesiredState::Complete)
+        });
+    }
+
     /// Runs until the state converges. If that is too much work, returns the passes after which it stopped.
     pub(crate) fn run(&mut self) -> Option<usize> {
         self.run_to(None)

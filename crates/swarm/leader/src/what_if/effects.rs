@@ -165,7 +165,7 @@ impl Loss<'_> {
         let Some(first) = stopped.or(lost.first()) else {
             return Vec::from_iter(left.iter().find_map(|task| self.pause_of(task)));
         };
-        // A task that finds no room now may get some in the simulation, where each job ends.
+        // A task that finds no room now may get some in the simulation, where each new job ends at once.
         let has_waited = |task: &Task| {
             let before = self.before.view.task(&task.id);
             before.is_some_and(|it| it.placed_on().is_none() && !it.status.error.is_empty())

@@ -56,6 +56,8 @@ pub(super) fn simulate<'a>(before: &'a Swarm<'a>, node: &'a Node) -> Option<Loss
         &facts.limits,
         before.ids.clone(),
     );
+    // Nothing says when they end, and until then the lost tasks cannot have their room.
+    world.keep_jobs_running();
     let status = liveness::down(node, world.now, "lost");
     world
         .apply(vec![Change::SetNodeStatus {
