@@ -154,6 +154,8 @@ impl Tasks {
                 self.engine.inject(&view.record.id, injected);
                 self.choose_probes(task);
                 stamps.apply(&self.engine).await?;
+                // The host may have restarted since, and lost a volume.
+                crate::claims::secure(&self.engine, &config, &task.claims).await?;
                 return check_volumes();
             }
             let request = ImageRequest {

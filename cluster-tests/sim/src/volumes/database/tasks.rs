@@ -58,9 +58,16 @@ impl Agent {
     }
 
     pub(super) fn end_tasks(&mut self, now: Timestamp) {
-        let statuses = self.has.tasks.values_mut().map(|(_, status)| status);
-        for status in statuses.filter(|it| it.state == TaskState::Running) {
-            *status = TaskStatus::new(TaskState::Failed, now, "the host was restarted");
+        for (_, status) in self.has.tasks.values_mut() {
+            *status = match status.state {
+                TaskState::Running => {
+                    TaskStatus::new(TaskState::Failed, now, "the host was restarted")
+                }
+                TaskState::Ready => {
+                    TaskStatus::new(TaskState::Assigned, now, "to be prepared again")
+                }
+                _ => continue,
+            };
         }
     }
 }

@@ -255,12 +255,14 @@ impl Entry {
         }
     }
 
-    /// Whether a start needs state that is not on disk: secrets, configs or network attachments.
+    /// Whether a start needs state that is not on disk: secrets, configs, network attachments or the check of its claims.
     fn needs_volatile_state(&self) -> bool {
         let spec = &self.task.spec.container;
         let uses_secrets_and_configs =
             !(spec.secrets.is_empty() && spec.configs.is_empty() && spec.secret_env.is_empty());
-        uses_secrets_and_configs || !self.task.spec.uses_host_network()
+        uses_secrets_and_configs
+            || !self.task.spec.uses_host_network()
+            || !self.task.claims.is_empty()
     }
 
     /// Resets the state to match the container after a restart. It may be lower than the last reported state.

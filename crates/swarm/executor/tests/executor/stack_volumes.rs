@@ -188,4 +188,9 @@ async fn only_a_claim_that_knows_of_a_failed_move_gets_a_volume_that_was_leaving
     prepare_with(host.tasks(), &task, &none).await.unwrap();
     assert!(!host.engine().is_leaving("data").unwrap());
     assert_eq!(host.engine().volume_copies().unwrap()[0].follows, ["older"]);
+
+    // The container exists now, as for a task that is prepared again after a restart of the host.
+    host.engine().mark_volume("data", "another").unwrap();
+    let error = prepare_with(host.tasks(), &task, &none).await.unwrap_err();
+    assert!(error.message.contains("was replaced"), "{error:?}");
 }
