@@ -622,3 +622,25 @@ fn a_task_is_lost_without_a_prediction_only_if_it_was_a_surplus() {
     assert!(lacks_replicas(history.service(), 3, 1));
     assert!(lacks_replicas(history.service(), 2, 1));
 }
+
+#[test]
+fn a_drain_fills_a_second_slot_only_if_its_task_was_stopped_for_a_rejected_one() {
+    for is_stopped in [true, false] {
+        let mut history = History::new(spec("web", 2, UpdateOrder::StartFirst));
+        history.place("other", 2, DesiredState::Running, TaskState::Running);
+        history.drain_start_first();
+        let successor = history.create("rejected", 1, DesiredState::Running);
+        let mut changes = vec![successor];
+        changes.extend(is_stopped.then(|| set_desired("first", DesiredState::Shutdown)));
+        history.commit(changes).unwrap();
+        let rejection = vec![
+            set_state("rejected", TaskState::Rejected),
+            set_desired("rejected", DesiredState::Shutdown),
+        ];
+        history.commit(rejection).unwrap();
+        let next = history.create("next", 2, DesiredState::Running);
+        history.commit(vec![next]).unwrap();
+        let again = history.create("again", 1, DesiredState::Running);
+        assert_verdict(history.commit(vec![again]), is_stopped, "at once");
+    }
+}

@@ -63,7 +63,11 @@ impl GradualDrains {
                     // A task that has exited is replaced at once, also beside one that is still to stop.
                     let is_restart = changed
                         .any(|t| matches!(t.status.state, TaskState::Complete | TaskState::Failed));
-                    !is_restart && tasks.iter().any(|t| t.meta.version == step.index)
+                    // Its task was stopped earlier, for a successor that has failed. Another one takes nothing off the node.
+                    let mut here = tasks.iter().filter(|t| t.placed_on() == Some(&node.id));
+                    let is_refill = here.all(|t| !t.is_wanted() && t.meta.changed != step.index)
+                        && tasks.iter().any(|t| t.status.state == TaskState::Rejected);
+                    !is_restart && !is_refill && tasks.iter().any(|t| t.meta.version == step.index)
                 })
             });
             let fresh = step.is_fresh(node.meta.changed);
