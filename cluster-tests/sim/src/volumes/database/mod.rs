@@ -324,7 +324,10 @@ impl World {
         }: Call,
     ) {
         let (view, hosts) = (&self.store, &mut self.hosts);
-        let is_member = report.node == hosts[host].node && view.node(&report.node).is_some();
+        // A node knows no leader to call before its first session.
+        let node = view.node(&report.node);
+        let is_member = report.node == hosts[host].node
+            && node.is_some_and(|it| it.status.state != model::NodeState::Unknown);
         let Some(office) = self.office.as_mut().filter(|_| is_member) else {
             return;
         };

@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 36] = [
+const REGRESSION_SEEDS: [u64; 37] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -44,6 +44,7 @@ const REGRESSION_SEEDS: [u64; 36] = [
     6_000_000_673,
     6_100_001_319,
     6_300_001_135,
+    6_400_002_059,
 ];
 
 /// What the default seeds must contain.
