@@ -135,6 +135,7 @@ impl World {
             prepared_in: life,
             health: None,
             was_healthy: false,
+            was_seen_healthy: false,
         };
         let container = self.hosts[host]
             .containers
@@ -216,7 +217,7 @@ impl World {
         started: Timestamp,
         number: u32,
     ) {
-        let calm = self.calm;
+        let (calm, has_daemon) = (self.calm, self.hosts[host].daemon.is_some());
         let falters = self.rng.chance(7);
         if self.hosts[host].boot != boot {
             return;
@@ -240,6 +241,7 @@ impl World {
             _ => Health::Starting(why),
         };
         container.was_healthy |= health == Health::Healthy;
+        container.was_seen_healthy |= health == Health::Healthy && has_daemon;
         let changed = container.health.replace(health.clone()) != Some(health.clone());
         let number = number + 1;
         let check = Event::HealthCheck {
@@ -261,11 +263,11 @@ impl World {
     pub(super) fn finish_initializing(&mut self, host: Id) {
         let mut recovered = Vec::new();
         for (task, container) in &mut self.hosts[host].containers {
-            let initializes = container.task.initializes && !container.was_healthy;
+            let initializes = container.task.initializes && !container.was_seen_healthy;
             let is_unhealthy = matches!(container.health, Some(Health::Unhealthy(_)));
             if initializes && is_unhealthy && container.is_running() {
                 container.health = Some(Health::Healthy);
-                container.was_healthy = true;
+                (container.was_healthy, container.was_seen_healthy) = (true, true);
                 recovered.push(task.clone());
             }
         }

@@ -71,6 +71,8 @@ pub(super) struct Container {
     pub(super) health: Option<Health>,
     /// Its health check has succeeded at some time.
     pub(super) was_healthy: bool,
+    /// A daemon ran at such a time. One that returns later sees only the last result.
+    pub(super) was_seen_healthy: bool,
 }
 
 /// The state of a container's process.
