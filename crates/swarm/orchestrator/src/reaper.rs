@@ -2,7 +2,7 @@
 
 use crate::Decision;
 use crate::plan::{Member, PlacementState, ServicePlan};
-use crate::{drain, jobs};
+use crate::{drain, jobs, updater};
 use model::{Change, ClusterSpec, DesiredState, NodeState, ServiceId, Task, TaskState};
 use std::collections::BTreeSet;
 use store::Store;
@@ -98,12 +98,15 @@ pub(crate) fn trim(plan: &mut ServicePlan<'_>) {
         let surplus = kept.len().saturating_sub(limit);
         let youngest = kept.last().map(|m| m.id.clone());
         let newest_run = kept.iter().rposition(|m| has_run(m));
-        // An update's progress is derived from when each slot first ran.
+        // An update's progress is derived from when each slot first ran, and its deadline from the first attempt.
         let of_this_update = |m: &&Member| m.is_of(plan.service.spec_version) && has_run(m);
         let first_run = kept.iter().position(of_this_update).filter(|_| under_way);
+        let first_attempt = updater::first_attempt(plan, members).filter(|_| under_way);
         let history = kept.into_iter().enumerate().filter(|(index, m)| {
             let is_turn = is_turn(plan, m) && newest_run.is_none_or(|run| run <= *index);
-            let is_read = is_turn || first_run == Some(*index);
+            let is_read = is_turn
+                || first_run == Some(*index)
+                || first_attempt.is_some_and(|it| it.id == m.id);
             !m.is_wanted() && Some(&m.id) != youngest.as_ref() && is_only_a_record(m) && !is_read
         });
         forget.extend(history.take(surplus).map(|(_, m)| m));

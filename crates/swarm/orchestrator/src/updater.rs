@@ -11,7 +11,7 @@ mod watch;
 
 pub(crate) use canary::choose as choose_canaries;
 pub(crate) use slots::{may_take_over, prepare_successor, replace_slot, settle};
-pub(crate) use watch::{MonitorOutcome, watch};
+pub(crate) use watch::{MonitorOutcome, first_attempt, watch};
 
 use crate::Context;
 use crate::global::{self, NodeEligibility};

@@ -1,6 +1,7 @@
 //! Which tasks are deleted, and which are kept.
 
 use super::{SECOND, World, force, restart};
+use model::service::{FailureAction, UpdateState};
 use model::task::RestartCondition;
 use model::{Availability, Change, ClusterSpec, NodeId, NodeState, ServiceId, TaskState};
 use std::sync::Arc;
@@ -134,4 +135,20 @@ fn a_stopped_task_on_an_active_node_is_history_even_if_its_successor_has_not_run
     world.create(1, |_| {});
     world.update(|s| super::world::image(s, "hung"));
     world.check("1:starting(running)");
+}
+
+#[test]
+fn a_short_history_does_not_postpone_the_deadline_of_an_update() {
+    let mut world = World::new();
+    limit(&mut world, 1);
+    world.create(1, |s| {
+        s.update = super::config(|c| c.failure_action = FailureAction::Continue);
+        s.progress_deadline = Some(60 * SECOND);
+    });
+    world.update(|s| super::world::image(s, "bad"));
+    world.advance(59 * SECOND);
+    assert_eq!(world.update_state(), Some(UpdateState::Updating));
+    world.advance(7 * SECOND);
+    assert_eq!(world.update_state(), Some(UpdateState::Paused));
+    assert_eq!(world.store.tasks().count(), 1, "the limit holds again");
 }

@@ -224,18 +224,26 @@ fn overdue(
     ))
 }
 
-/// A slot's up-to-date task that is not running, and since when the slot has tried to run one. Only attempts after the
-/// last task that ran count.
+/// A slot's up-to-date task that is not running, and since when the slot has tried to run one.
 fn waits_since<'p>(
     plan: &ServicePlan<'_>,
     members: &'p [Member],
 ) -> Option<(Timestamp, &'p Arc<Task>)> {
     let is_out = |m: &&Member| m.is_wanted() && !m.is_stale() && !m.is_running();
     let task = members.iter().find(is_out)?.task.as_ref()?;
+    let first = first_attempt(plan, members);
+    Some((first.unwrap_or(task).meta.created_at, task))
+}
+
+/// The task from whose creation a slot's deadline counts: the first after the last one that ran.
+pub(crate) fn first_attempt<'p>(
+    plan: &ServicePlan<'_>,
+    members: &'p [Member],
+) -> Option<&'p Arc<Task>> {
+    deadline(plan.service, plan.status()?)?;
     let tried: Vec<&Arc<Task>> = of_this_update(plan, members).collect();
     let ran = tried.iter().rposition(|t| t.running_at.is_some());
-    let first = tried.get(ran.map_or(0, |ran| ran + 1)).copied();
-    Some((first.unwrap_or(task).meta.created_at, task))
+    tried.get(ran.map_or(0, |ran| ran + 1)).copied()
 }
 
 /// Why an update fails.
