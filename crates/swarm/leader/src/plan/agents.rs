@@ -1,6 +1,9 @@
 //! Simulated agents that reach the desired state immediately. Nodes that are not ready report nothing.
 
-use model::{Change, DesiredState, NodeState, Task, TaskId, TaskState, TaskStatus, Timestamp};
+use model::{
+    Change, DesiredState, NodeState, Task, TaskId, TaskState, TaskStatus, Timestamp,
+    secret_or_config,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::Store;
@@ -14,7 +17,7 @@ pub(super) fn reports(state: &Store, now: Timestamp, changed: &BTreeSet<TaskId>)
     let tasks = changed.iter().filter_map(|id| state.task(id));
     let tasks = tasks.filter(is_there);
     let reports = tasks.filter_map(|task| {
-        let next = next_state(task)?;
+        let next = next_state(task).filter(|_| !awaits_secret_or_config(state, task))?;
         let mut status = TaskStatus::new(next, now, next.name());
         status.container.clone_from(&task.status.container);
         Some(Change::SetTaskStatus {
@@ -23,6 +26,14 @@ pub(super) fn reports(state: &Store, now: Timestamp, changed: &BTreeSet<TaskId>)
         })
     });
     reports.collect()
+}
+
+/// A rollback may bring back a reference to one that was removed. The agent then waits for it without end.
+pub(crate) fn awaits_secret_or_config(state: &Store, task: &Task) -> bool {
+    let mut used = secret_or_config::used_by(&task.spec.container).into_iter();
+    task.is_wanted()
+        && task.status.state < TaskState::Preparing
+        && used.any(|id| state.secret_or_config(&id).is_none())
 }
 
 /// The task's next state, if it changes.

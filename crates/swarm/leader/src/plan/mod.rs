@@ -1,7 +1,7 @@
 //! Dry runs: predicts the effect of a write by running the real loops on a copy of the state, with simulated agents.
 //! This is pure. Among equally good nodes the real outcome may differ, depending on which agent is faster.
 
-mod agents;
+pub(crate) mod agents;
 pub(super) mod compare;
 mod simulation;
 

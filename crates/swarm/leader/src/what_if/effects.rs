@@ -5,6 +5,7 @@ use super::loss::Loss;
 use super::starts::START;
 use super::ways_in::{Proxies, takes_requests};
 use crate::liveness::stop_grace;
+use crate::plan::agents::awaits_secret_or_config;
 use crate::routing::runs_router;
 use model::volume::storage::{Declared, Storage};
 use model::what_if::{Effect, EffectKind};
@@ -321,6 +322,11 @@ impl Loss<'_> {
             )
         } else if !self.has_quorum {
             (NO_QUORUM.into(), String::new())
+        } else if next.is_some_and(|it| awaits_secret_or_config(&self.after, it)) {
+            (
+                "a secret or config of its tasks was removed".into(),
+                format!("update service {name} with one that exists"),
+            )
         } else if let Some(next) = pending {
             let weight = self.after.weight(&service.id);
             let mut others = self.after.nodes().filter(|it| {

@@ -599,3 +599,38 @@ fn a_service_that_is_not_restarted_is_replaced_while_it_runs_and_needs_nothing_o
         assert!(!format!("{answer:?}").contains("exits"), "{answer:?}");
     }
 }
+
+#[test]
+fn a_service_whose_secret_was_removed_cannot_start_elsewhere() {
+    for is_removed in [false, true] {
+        let mut s = Swarm::with(AUTO);
+        let (id, kind) = (s.h.secret("key", 4), SecretOrConfigKind::Secret);
+        let first = with_secret(&replicated("web", 1), &id, "key");
+        let web = s.h.create(first.clone());
+        s.h.update(&web, replicated("web", 1)).unwrap();
+        s.h.settle();
+        if is_removed {
+            (s.h.execute(Write::RemoveSecretOrConfig { id, kind })).unwrap();
+        }
+        // The agents of the harness take no task without its secret, so they do not see this rollback.
+        let store = &mut s.h.store;
+        let rollback = Proposal {
+            request: None,
+            at: s.h.now,
+            changes: vec![Change::UpdateService {
+                if_version: store.service(&web).unwrap().meta.version,
+                id: web,
+                spec: first.into(),
+                cause: model::service::RevisionCause::FailedUpdate,
+                status: None,
+            }],
+        };
+        assert_eq!(
+            store.apply(store.index() + 1, &[rollback]).outcomes,
+            [Ok(())]
+        );
+        let effect = s.first_effect("web");
+        let found = (effect.needs_person, effect.reason.contains("was removed"));
+        assert_eq!(found, (is_removed, is_removed), "{effect:?}");
+    }
+}
