@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 41] = [
+const REGRESSION_SEEDS: [u64; 44] = [
     302,
     343,
     664,
@@ -51,6 +51,9 @@ const REGRESSION_SEEDS: [u64; 41] = [
     6_200_003_667,
     6_500_000_313,
     6_700_000_668,
+    6_800_004_557,
+    6_800_004_719,
+    6_900_000_830,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

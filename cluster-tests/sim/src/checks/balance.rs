@@ -173,8 +173,11 @@ fn is_decided_on_current_state(step: &Step<'_>, service: &Service) -> bool {
     let tasks = step.view.tasks();
     let mut others = tasks.filter(|t| !marked_now(t));
     let quiet = others.all(|t| !step.is_fresh(t.meta.changed));
+    // A mark hides when its task changed before.
+    let has_just_changed = |event: &Event| matches!(event, Event::Task(Changed { old: Some(old), .. }) if step.is_fresh(old.meta.changed));
     let mut own = step.view.tasks_of_service(&service.id);
     quiet
+        && !step.events.iter().any(has_just_changed)
         && own.all(|t| t.replace.is_none() || marked_now(t))
         && !step.is_fresh(service.meta.changed)
         && step.view.nodes().all(|n| !step.is_fresh(n.meta.changed))

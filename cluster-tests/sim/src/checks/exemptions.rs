@@ -1,5 +1,6 @@
 //! Each rule that was widened for a seed has a history just inside its exemption, and one just outside.
 
+use super::balance::Balance;
 use super::failures::Failures;
 use super::pace::Pace;
 use super::turns::GradualDrains;
@@ -26,7 +27,7 @@ use store::Store;
 const NOW: Timestamp = Timestamp(0);
 const SERVICE: &str = "service";
 
-/// A log with the nodes `a` and `b` and one service, under the rules of slots, of drains, and of updates with their pace and failures.
+/// A log with the nodes `a` and `b` and one service, under the rules of slots, of drains, of the balance, and of updates with their pace and failures.
 struct History {
     store: Store,
     updates: Updates,
@@ -169,6 +170,7 @@ impl History {
         self.updates.check(&step)?;
         self.pace.check(&step)?;
         self.drains.check(&step)?;
+        Balance::default().check(&step)?;
         self.failures.check(&step)
     }
 
@@ -642,5 +644,18 @@ fn a_drain_fills_a_second_slot_only_if_its_task_was_stopped_for_a_rejected_one()
         history.commit(vec![next]).unwrap();
         let again = history.create("again", 1, DesiredState::Running);
         assert_verdict(history.commit(vec![again]), is_stopped, "at once");
+    }
+}
+
+#[test]
+fn a_needless_move_is_accepted_only_if_its_task_has_just_changed() {
+    for (entries_since, is_accepted) in [(VIEW_AGE - 1, true), (VIEW_AGE, false)] {
+        let mut history = History::new(spec("web", 1, UpdateOrder::StopFirst));
+        let failure = set_state("first", TaskState::Failed);
+        history.commit(vec![failure]).unwrap();
+        history.idle(entries_since);
+        let (id, reason) = ("first".into(), Some(ReplaceReason::Rebalance));
+        let verdict = history.commit(vec![Change::SetReplace { id, reason }]);
+        assert_verdict(verdict, is_accepted, "without improving the spread");
     }
 }
