@@ -309,19 +309,22 @@ impl<'a> Move<'a> {
             .map(drop)
     }
 
-    /// Starts the containers at once, as after a boot. Returns the time from their start to the first write.
-    fn start_on_docker(&self) -> Result<Duration> {
-        self.on_old("docker start $(docker compose ps -aq)")?;
+    /// Returns the time from the start of the containers to the first write.
+    fn start_on_docker(&self, command: &str) -> Result<Duration> {
+        self.on_old(command)?;
         let started = Instant::now();
         self.visitor.await_writes()?;
         self.visitor.outage(started)
     }
 
-    /// Returns the application's own recovery.
+    /// Returns the application's own recovery. Neither a boot nor a failover keeps the order of `depends_on`, so the web
+    /// server starts first. Gitea then finds its database not ready, and sleeps for 3 s.
     fn kill_on_docker(&self) -> Result<Duration> {
+        let web = self.application.web.0;
+        let start = format!("docker start $(docker compose ps -aq {web}) $(docker compose ps -aq)");
         let recovery = self.visitor.writes_during(&[&self.on_docker], || {
             self.on_old("docker kill $(docker compose ps -q)")?;
-            self.start_on_docker()
+            self.start_on_docker(&start)
         })?;
         self.visitor.finds_all(&self.on_docker).map(|()| recovery)
     }
@@ -338,7 +341,8 @@ impl<'a> Move<'a> {
                 "ssh old tar -c {directories} | ssh {} 'mkdir /var/lib/by-hand && tar -xC /var/lib/by-hand && sync -f /var/lib'",
                 m1.address()
             ))?;
-            Ok([stopped - begun, stopped.elapsed(), self.start_on_docker()?])
+            let copy = stopped.elapsed();
+            Ok([stopped - begun, copy, self.start_on_docker("docker compose start")?])
         })?;
         on(m1, "rm -r /var/lib/by-hand")?;
         Ok(times)
