@@ -2,16 +2,52 @@
 //!
 //! The new service waits until the task of the former one has ended. A rollback of the former one alone waits while the new
 //! one has the volume. Only services with one replica count, because several replicas write at once anyway. Two that have
-//! run side by side on the volume never wait for each other.
+//! run side by side on the volume never wait for each other. A directory of a volume passes in the same way, except by a rollback.
 
 use crate::Store;
+use model::container::MountKind;
 use model::service::{Revision, RevisionCause, UpdateOrder};
 use model::stack::{self, StackCause, StackRevision};
-use model::{Claim, Service, ServiceSpec, Task, Timestamp};
+use model::{Claim, Service, ServiceSpec, Task, TaskSpec, Timestamp};
+use std::path::Path;
 
 fn writes(service: &Service, spec: &ServiceSpec, volume: &str) -> bool {
     let volumes = spec.local_volumes(&service.id);
     volumes.iter().any(|it| it.writable && it.name == volume)
+}
+
+/// The directories of a volume that a task with this spec writes to, given that it writes to the volume.
+fn directories<'a>(spec: &'a TaskSpec, volume: &str) -> Vec<&'a Path> {
+    let mounts = spec.container.mounts.iter();
+    let mounts = mounts.filter(|it| !it.read_only && it.source == volume);
+    let mut all = Vec::from_iter(mounts.map(|mount| match &mount.kind {
+        MountKind::Volume(Some(options)) => {
+            let path = Path::new(&options.subpath);
+            path.strip_prefix(".").unwrap_or(path)
+        }
+        _ => Path::new(""),
+    }));
+    // A template names it, and counts as all of it.
+    all.extend(all.is_empty().then_some(Path::new("")));
+    all
+}
+
+fn written_by_spec<'a>(service: &Service, spec: &'a ServiceSpec, volume: &str) -> Vec<&'a Path> {
+    if writes(service, spec, volume) {
+        directories(&spec.task, volume)
+    } else {
+        Vec::new()
+    }
+}
+
+/// The `directories` that lie in none of the `others`.
+fn outside<'a>(mut directories: Vec<&'a Path>, others: &[&Path]) -> Vec<&'a Path> {
+    directories.retain(|it| !others.iter().any(|other| it.starts_with(other)));
+    directories
+}
+
+fn intersect(one: &[&Path], other: &[&Path]) -> bool {
+    (one.iter()).any(|a| other.iter().any(|b| a.starts_with(b) || b.starts_with(a)))
 }
 
 fn may_take_over(service: &Service) -> bool {
@@ -48,22 +84,35 @@ pub fn have_overlapped(one: &Task, other: &Task) -> bool {
 }
 
 impl Store {
+    fn written_by_task<'a>(&self, task: &'a Task, volume: &str) -> Vec<&'a Path> {
+        if self.tables.mounts(task, volume, true) {
+            directories(&task.spec, volume)
+        } else {
+            Vec::new()
+        }
+    }
+
     fn have_shared(&self, one: &Service, other: &Service, volume: &str) -> bool {
+        self.have_shared_at(one, other, volume, &[Path::new("")])
+    }
+
+    fn have_shared_at(&self, one: &Service, other: &Service, volume: &str, at: &[&Path]) -> bool {
         let writers = |service: &Service| {
             let tasks = self.tasks_of_service(&service.id);
-            Vec::from_iter(tasks.filter(|it| self.tables.mounts(it, volume, true)))
+            Vec::from_iter(tasks.filter(|it| intersect(&self.written_by_task(it, volume), at)))
         };
         let theirs = writers(other);
         (writers(one).iter()).any(|own| theirs.iter().any(|it| have_overlapped(own, it)))
     }
 
-    /// Whether `task` writes to a volume that its service no longer has.
-    fn has_given_up(&self, task: &Task, volume: &str) -> bool {
-        self.service(&task.service).is_some_and(|it| {
-            it.spec.replicas() == 1
-                && it.spec.task.container.mounts != task.spec.container.mounts
-                && self.tables.mounts(task, volume, true)
-                && !writes(it, &it.spec, volume)
+    /// The directories of a volume that `task` writes to, and that its service no longer has.
+    fn given_up<'a>(&self, task: &'a Task, volume: &str) -> Vec<&'a Path> {
+        let changed = self.service(&task.service).filter(|it| {
+            it.spec.replicas() == 1 && it.spec.task.container.mounts != task.spec.container.mounts
+        });
+        changed.map_or_else(Vec::new, |it| {
+            let kept = written_by_spec(it, &it.spec, volume);
+            outside(self.written_by_task(task, volume), &kept)
         })
     }
 
@@ -81,13 +130,15 @@ impl Store {
                     .flat_map(|it| self.tasks_using(it));
                 users.any(|it| it.service != service.id && self.tables.mounts(it, name, true))
             };
+            let gets = |name: &String| {
+                let wanted = written_by_spec(service, &service.spec, name);
+                !outside(wanted, &self.written_by_task(task, name)).is_empty()
+            };
             let wanted = service.spec.local_volumes(&service.id);
             self.local_volumes(task)
                 .iter()
-                .any(|it| self.has_given_up(task, &it.name))
-                && (wanted.iter()).any(|it| {
-                    it.writable && !self.tables.mounts(task, &it.name, true) && is_awaited(&it.name)
-                })
+                .any(|it| !self.given_up(task, &it.name).is_empty())
+                && (wanted.iter()).any(|it| gets(&it.name) && is_awaited(&it.name))
         })
     }
 
@@ -140,10 +191,13 @@ impl Store {
         if !may_take_over(service) || !self.tables.mounts(task, volume, true) {
             return None;
         }
+        let wanted = self.written_by_task(task, volume);
         let must_end = |old: &&Task| {
+            let mut passed = self.given_up(old, volume);
+            passed.retain(|it| intersect(&[it], &wanted));
             self.service(&old.service).is_some_and(|it| {
                 it.id != service.id
-                    && ((self.has_given_up(old, volume) && !self.have_shared(service, it, volume))
+                    && ((passed.iter()).any(|at| !self.have_shared_at(service, it, volume, &[at]))
                         || self.competes(it, service, volume))
             })
         };
@@ -161,17 +215,15 @@ impl Store {
         if spec.replicas() != 1 || spec.task.container.mounts == earlier.task.container.mounts {
             return false;
         }
-        let kept = spec.local_volumes(&service.id);
-        let mut given_up = earlier.local_volumes(&service.id);
-        given_up.retain(|old| {
-            old.writable && !kept.iter().any(|it| it.writable && it.name == old.name)
-        });
-        let mut others = self.services().filter(|it| may_take_over(it));
-        !given_up.is_empty()
-            && others.any(|other| {
-                let volumes = other.spec.local_volumes(&other.id);
-                (volumes.iter())
-                    .any(|it| it.writable && given_up.iter().any(|old| old.name == it.name))
-            })
+        earlier.local_volumes(&service.id).iter().any(|volume| {
+            let [had, kept] = [earlier, spec].map(|it| written_by_spec(service, it, &volume.name));
+            let given_up = outside(had, &kept);
+            let mut others = self
+                .services()
+                .filter(|it| it.id != service.id && may_take_over(it));
+            !given_up.is_empty()
+                && others
+                    .any(|it| intersect(&written_by_spec(it, &it.spec, &volume.name), &given_up))
+        })
     }
 }

@@ -500,3 +500,56 @@ fn a_deployer_learns_no_name_and_reaches_no_more_volumes_with_the_label() {
     let answer = ask(&mut h, creation(with(foreign, WRITES_WITH_LABEL, "copy")));
     assert!(matches!(answer, Err(ControlError::PermissionDenied(_))));
 }
+
+#[test]
+fn a_directory_of_a_volume_passes_with_one_writer() {
+    let at = |name, paths: &[&str]| {
+        changed(&saved(name, name), |task| {
+            let whole = task.container.mounts.remove(0);
+            task.container.mounts.extend(paths.iter().map(|path| Mount {
+                target: format!("/data/{path}"),
+                kind: MountKind::Volume(Some(VolumeOptions {
+                    subpath: (*path).into(),
+                    ..Default::default()
+                })),
+                ..whole.clone()
+            }));
+        })
+    };
+    let needing_db = ServiceSpec {
+        depends_on: vec![Dependency {
+            service: "shop_db".into(),
+            condition: Condition::Healthy,
+        }],
+        ..at("app", &["a"])
+    };
+    let split = || [at("app", &["a"]), at("db", &["b"])];
+    for (before, after) in [
+        (vec![at("app", &["a", "b"])], split()),
+        (vec![saved("app", "app")], split()),
+        (vec![at("app", &["a", "b"])], [needing_db, at("db", &["b"])]),
+        (vec![at("app", &["a", "b"]), at("db", &["c"])], split()),
+        (vec![at("app", &["b"]), at("db", &["a"])], split()),
+    ] {
+        let mut h = swarm_with(&before);
+        h.send(deployment(&h, &after, &[], None));
+        let has_b = |task: &&model::Task| {
+            let mut mounts = task.spec.container.mounts.iter();
+            mounts.any(|it| !["/data/a", "/data/c"].contains(&&*it.target))
+        };
+        let writers = |h: &Harness| {
+            let tasks = h.store.tasks_using(h.store.claim("shop_data").unwrap());
+            String::from_iter(tasks.filter(has_b).map(|it| &*it.service_name))
+        };
+        let end = h.now + LONG;
+        while h.now < end {
+            let found = writers(&h);
+            assert!(["", "shop_app", "shop_db"].contains(&&*found), "{found}");
+            if !(h.commit() || h.work()) {
+                h.advance(Duration::from_millis(50));
+            }
+        }
+        assert_eq!(writers(&h), "shop_db");
+        assert_eq!(history(&h), "deploy succeeded, deploy succeeded");
+    }
+}
