@@ -601,10 +601,10 @@ impl<'a> Placer<'a> {
             let own = BTreeSet::from_iter(ports::wanted(old.endpoint.as_ref()));
             asked_ports.retain(|port| !own.contains(port));
         }
-        let held = match ties.predecessor {
-            Some(_) => 0,
-            None => spread.held.get(&node.id).copied().unwrap_or(0),
-        };
+        // On its predecessor's node, the task takes one of the places that are held.
+        let is_at_home = (ties.predecessor).is_some_and(|it| it.node.as_ref() == Some(&node.id));
+        let held = spread.held.get(&node.id).filter(|_| !is_at_home);
+        let held = held.copied().unwrap_or(0);
         let seen = NodeWithUsage {
             node,
             reserved: usage.reserved,

@@ -216,6 +216,20 @@ fn a_slot_that_is_being_replaced_keeps_its_place_under_max_replicas() {
 }
 
 #[test]
+fn a_successor_does_not_take_the_place_of_another_slots_predecessor() {
+    let mut f = Fixture::new("a\nb");
+    f.service("web", "max=1", 1..=2);
+    f.check("web", "1: a\n2: b");
+    f.set_node("a pause");
+    f.successor("web", 1);
+    f.successor("web", 2);
+    f.schedule();
+    let node = |id: &str| f.store.task(&id.into()).unwrap().node.clone();
+    assert_eq!(node("web1-next"), None);
+    assert_eq!(node("web2-next"), Some("b".into()));
+}
+
+#[test]
 fn more_claims_than_fit_a_log_entry_are_postponed() {
     let mut f = Fixture::with_claims("a");
     let mounts: String = (0..50).map(|n| format!("writes={n:x<240}# ")).collect();
