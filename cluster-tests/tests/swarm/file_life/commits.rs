@@ -25,6 +25,7 @@ pub(super) struct Change {
     pub(super) needs: Needs,
     /// Whether it changes services or their data, and not only settings.
     pub(super) is_structural: bool,
+    pub(super) adds_mount: bool,
     /// A service that has left the file.
     pub(super) left: Option<Service>,
     /// An ignored file that is new in an uploaded directory. The deploy must ask about it.
@@ -212,6 +213,7 @@ impl<'a> Author<'a> {
     }
 
     fn new_mount(&mut self) -> Mount {
+        self.change.adds_mount = true;
         let source = self.new_source();
         let tables = ["/a", "/b"].map(|path| Table {
             id: self.application.new_id(),

@@ -34,6 +34,8 @@ pub(super) struct Life<'a> {
     before: Vec<Fact>,
     /// Whether the last deploy was that of 0.6.0, which records neither variables nor files.
     lacks_record: bool,
+    /// Whether an earlier commit has left a volume with data unused.
+    has_unmounted: bool,
 }
 
 /// The ways on that the user takes in one step.
@@ -62,6 +64,7 @@ impl<'a> Life<'a> {
             project: Project::default(),
             before: Vec::new(),
             lacks_record: false,
+            has_unmounted: false,
         };
         let outcome = life.begin();
         let outcome = outcome.and_then(|()| (1..steps).try_for_each(|_| life.step()));
@@ -98,6 +101,9 @@ impl<'a> Life<'a> {
             self.deploy_without_protect()?;
         }
         let (application, mut change) = Author::new(&self.application, &mut self.random).go_on();
+        let count = |it: &Application| it.services.iter().map(|it| it.mounts.len()).sum::<usize>();
+        let unmounts =
+            count(&application) < count(&self.application) || !change.endangered.is_empty();
         self.application = application;
         self.log.push(format!("commits: {:?}", change.subjects));
         let had_override = self.project.has_override();
@@ -127,6 +133,7 @@ impl<'a> Life<'a> {
             self.deploy_by_ours(&change, prunes)?;
             self.lacks_record = false;
         }
+        self.has_unmounted |= unmounts;
         self.write_rows()
     }
 
@@ -175,10 +182,14 @@ impl<'a> Life<'a> {
         let lacking = facts.iter().filter(|it| checkout.lacks(it.origin));
         let mut endangered = BTreeSet::from_iter(lacking.map(|it| it.id));
         endangered.extend(&change.endangered);
-        let is_harmless = endangered.is_empty() && prunes && change.new_secret.is_none();
-        let choice = match chance(&mut self.random, 25) {
-            true => Choice::Accept,
-            false => Choice::Keep,
+        // Without a record, nothing says that an earlier commit has unmounted the data, and not the one that adds a volume.
+        let is_in_doubt = self.lacks_record && self.has_unmounted && change.adds_mount;
+        let is_harmless =
+            endangered.is_empty() && prunes && change.new_secret.is_none() && !is_in_doubt;
+        let choice = if chance(&mut self.random, 25) || is_in_doubt {
+            Choice::Accept
+        } else {
+            Choice::Keep
         };
 
         let containers = self.swarm.state()?.containers;
