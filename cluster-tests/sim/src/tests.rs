@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 44] = [
+const REGRESSION_SEEDS: [u64; 46] = [
     302,
     343,
     664,
@@ -54,6 +54,8 @@ const REGRESSION_SEEDS: [u64; 44] = [
     6_800_004_557,
     6_800_004_719,
     6_900_000_830,
+    7_000_001_543,
+    7_000_003_114,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

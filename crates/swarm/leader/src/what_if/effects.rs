@@ -204,7 +204,8 @@ impl Loss<'_> {
         let now = ((lost.len() + left.len()) as u64).min(service.spec.replicas());
         let has_fewer =
             !then.is_empty() && (then.len() as u64) < now && !service.spec.mode.is_global();
-        if let Some(task) = missing.filter(|_| has_fewer) {
+        // A paused start-first update may run two tasks in one slot, and none in another.
+        if let Some(task) = missing.or(lost.first()).filter(|_| has_fewer) {
             let (reason, remedy) = self.why_not_replaced(service, task);
             let reason = format!("{} of {now} are left, because {reason}", then.len());
             let effect = Effect::new(EffectKind::Replicas, name, None, reason, remedy);
