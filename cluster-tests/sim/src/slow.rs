@@ -30,6 +30,7 @@ pub(super) struct Load {
     cost: Duration,
     /// Its daemon neither sends nor receives until this time.
     stalled_until: Timestamp,
+    stalled_since: Timestamp,
     /// Leaders reach the port of its supervisor.
     is_supervised: bool,
     /// The time, term and node ID of each time that the slow host was declared down. A host that rejoins is a new node.
@@ -80,8 +81,12 @@ impl World {
     pub(super) fn add_load(&mut self, host: Id) {
         let load = &mut self.hosts[host].load;
         if !self.calm {
+            // An action at the very end of a stall continues it, because it may come before the heartbeat that has waited.
+            if load.stalled_until < self.now {
+                load.stalled_since = self.now;
+            }
             let until = load.stalled_until.max(self.now) + load.cost;
-            load.stalled_until = until.min(self.now + LONGEST_STALL);
+            load.stalled_until = until.min(load.stalled_since + LONGEST_STALL);
         }
     }
 
