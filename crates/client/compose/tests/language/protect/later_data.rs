@@ -229,6 +229,25 @@ fn a_renamed_service_gets_all_ways_on_at_once() {
 }
 
 #[test]
+fn an_anonymous_volume_inside_of_a_later_one_moves_with_it() {
+    for (moved, service, path) in [("db named:/u", "db", "u"), ("db; pg named:/t", "pg", "t")] {
+        let mut swarm = deployed("db /t/data");
+        swarm.deploy(&file("db named:/t"), "").unwrap();
+        let volume = format!("app_{service}.at.{path}.data");
+        let refusal = swarm.deploy(&file(moved), "").unwrap_err();
+        has(&refusal, "export app_db.at.t.data | ");
+        has(&refusal, &format!(" {volume}`"));
+        swarm.facts.swarm.volumes = vec![volume.clone()];
+        swarm.deploy(&file(moved), "").unwrap();
+        assert!(
+            swarm
+                .mounts(service)
+                .contains(&format!("/{path}/data {volume}"))
+        );
+    }
+}
+
+#[test]
 fn an_anonymous_volume_inside_of_a_later_one_outlasts_a_rename() {
     let mut swarm = deployed("db /t/data");
     swarm.deploy(&file("db named:/t"), "").unwrap();

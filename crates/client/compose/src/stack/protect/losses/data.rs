@@ -11,7 +11,8 @@ use crate::Warning;
 use crate::paths::join;
 use crate::stack::protect::files::inside;
 use crate::stack::protect::places::{Places, below, quoted};
-use crate::stack::protect::{PROTECTED, Work, key_of, names};
+use crate::stack::protect::volumes::is_single;
+use crate::stack::protect::{PROTECTED, Work, is_job, key_of, names};
 use crate::stack::{IMAGE, Stack};
 
 /// The superseded volumes that a record lists. Each rename adds one, until its volume is removed.
@@ -104,6 +105,40 @@ fn inherited(work: &Work<'_>, stack: &Stack, before: &[Use], after: &[Use]) -> V
     all
 }
 
+/// The anonymous volumes that must follow a volume to another path or service, because they have a part of its files.
+fn displaced(work: &Work<'_>, stack: &Stack, before: &[Use], after: &[Use]) -> Vec<Use> {
+    let is_left_behind = |old: &&Use| {
+        old.part.volume().is_some_and(|it| it.contains(".at."))
+            && !after.iter().any(|it| it.part == old.part)
+    };
+    let mut all = Vec::new();
+    for old in before.iter().filter(is_left_behind) {
+        let others = Vec::from_iter(before.iter().filter(|it| *it != old).cloned());
+        let around = seen(&others, &old.service, &old.target);
+        let Some((_, part)) = around.filter(|it| !after.contains(it.0)) else {
+            continue;
+        };
+        for spec in stack
+            .services
+            .iter()
+            .filter(|it| !is_job(it) && is_single(it))
+        {
+            let had = paths(&others, &spec.name, &part);
+            for target in paths(after, &spec.name, &part) {
+                let name =
+                    names::anonymous_volume(&stack.name, key_of(work.project, spec), &target);
+                let is_new = !had.contains(&target);
+                all.extend(is_new.then(|| Use {
+                    service: spec.name.clone(),
+                    target,
+                    ..unmounted(&name)
+                }));
+            }
+        }
+    }
+    all
+}
+
 impl<'a> Sides<'a> {
     fn of(work: &'a Work<'a>, stack: &Stack) -> Self {
         let (facts, mut after) = (work.facts, uses(&stack.services));
@@ -159,6 +194,7 @@ impl<'a> Sides<'a> {
             }
         }
         after.extend(inherited(work, stack, &before, &after));
+        after.extend(displaced(work, stack, &before, &after));
         let running = before.len();
         // Without a record, `migrate` or a removed stack may have left any volume. Of a running one, only directories count.
         let own = match &facts.swarm.data {
