@@ -75,7 +75,7 @@ struct Spread {
     branches: BTreeMap<(Option<usize>, String), usize>,
     /// The tasks in each branch, by its number.
     counts: Vec<u64>,
-    /// For each node, the predecessors whose replacement has no node yet, and may need that place.
+    /// For each node, the predecessors whose replacement is not there. It may need that place, or never become ready.
     held: BTreeMap<NodeId, u64>,
     /// For each node, the tasks that stop once their replacement runs (start-first). They count only for the limit.
     overlapping: BTreeMap<NodeId, u64>,
@@ -356,8 +356,10 @@ impl<'a> Placer<'a> {
                     false => *spread.overlapping.entry(node.id.clone()).or_default() += 1,
                 }
             }
-            let unplaced = wanted().filter(|task| task.node.is_none());
-            let held = unplaced.filter_map(|task| self.view.predecessor(task)?.node.clone());
+            let held = wanted().filter_map(|task| {
+                let node = self.view.predecessor(task)?.node.clone();
+                node.filter(|it| task.may_run() && task.node.as_ref() != Some(it))
+            });
             for node in held {
                 *spread.held.entry(node).or_default() += 1;
             }

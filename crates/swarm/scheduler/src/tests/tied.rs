@@ -230,6 +230,26 @@ fn a_successor_does_not_take_the_place_of_another_slots_predecessor() {
 }
 
 #[test]
+fn a_predecessor_keeps_its_place_while_its_successor_is_prepared_elsewhere() {
+    let mut f = Fixture::new("a\nb pause");
+    f.service("web", "max=1", 1..=1);
+    f.schedule();
+    f.set_node("a pause");
+    f.set_node("b");
+    f.successor("web", 1);
+    f.schedule();
+    f.set_node("a");
+    f.tasks("web", 2..=2);
+    let node = |f: &mut Fixture| {
+        f.schedule();
+        f.store.task(&"web2".into()).unwrap().node.clone()
+    };
+    assert_eq!(node(&mut f), None);
+    f.desire("web1", DesiredState::Shutdown);
+    assert_eq!(node(&mut f), Some("a".into()));
+}
+
+#[test]
 fn more_claims_than_fit_a_log_entry_are_postponed() {
     let mut f = Fixture::with_claims("a");
     let mounts: String = (0..50).map(|n| format!("writes={n:x<240}# ")).collect();
