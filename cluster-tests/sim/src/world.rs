@@ -24,7 +24,7 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::time::Duration;
 
 /// When the simulation begins.
-const START: Timestamp = Timestamp(1_700_000_000_000_000_000);
+pub(super) const START: Timestamp = Timestamp(1_700_000_000_000_000_000);
 /// Clocks are off by up to this many milliseconds, either way.
 const MAX_SKEW_MS: i64 = 2000;
 /// The maximum number of events in one run. More indicate a busy loop.
@@ -357,6 +357,7 @@ impl World {
             Event::Line { line } => self.perform(&line),
             Event::Calm => self.stop_faults(),
             Event::ReactivateNodes => self.reactivate_nodes(),
+            Event::End if self.is_rebalancing() => self.after(Duration::from_secs(1), Event::End),
             Event::End => {
                 self.check_at_rest();
                 self.begin_rehearsal();

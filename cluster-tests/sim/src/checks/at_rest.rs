@@ -39,6 +39,17 @@ enum SlotOutcome {
 }
 
 impl World {
+    /// Whether a move is stopping its task. Moves are far apart, so one may begin just before [`END`](crate::END).
+    pub(crate) fn is_rebalancing(&self) -> bool {
+        let view = &self.checker.reference;
+        view.tasks().any(|it| {
+            (view.service(&it.service)).is_some_and(|it| it.spec.auto_rebalance)
+                && !it.is_wanted()
+                && !it.status.state.is_terminal()
+                && self.now < crate::world::START + crate::END + BETWEEN_MOVES
+        })
+    }
+
     pub(crate) fn check_at_rest(&mut self) {
         if self.failed.is_some() {
             return;
