@@ -26,6 +26,8 @@ pub(super) struct Change {
     /// Whether it changes services or their data, and not only settings.
     pub(super) is_structural: bool,
     pub(super) adds_mount: bool,
+    /// Whether it removes the last file of a directory, which a checkout then lacks.
+    pub(super) empties_directory: bool,
     /// A service that has left the file.
     pub(super) left: Option<Service>,
     /// An ignored file that is new in an uploaded directory. The deploy must ask about it.
@@ -482,7 +484,9 @@ impl<'a> Author<'a> {
         let uploaded = service.uploads.iter_mut().map(|it| &mut it.settings);
         let among_data = service.mounts.iter_mut().map(|it| &mut it.settings);
         let lists = uploaded.filter(|it| it.len() > 1).chain(among_data);
-        let setting = any(self.random, lists)?.pop()?;
+        let list = any(self.random, lists)?;
+        let setting = list.pop()?;
+        self.change.empties_directory |= list.is_empty();
         self.change.need(Needs::Git);
         (setting.git == Git::Tracked).then(|| format!("remove {}", setting.file()))
     }

@@ -183,7 +183,9 @@ impl<'a> Life<'a> {
         let mut endangered = BTreeSet::from_iter(lacking.map(|it| it.id));
         endangered.extend(&change.endangered);
         // Without a record, nothing says that an earlier commit has unmounted the data, and not the one that adds a volume.
-        let is_in_doubt = self.lacks_record && self.has_unmounted && change.adds_mount;
+        // Nor does anything say that Git has tracked the files of a directory that is gone.
+        let is_in_doubt = self.lacks_record
+            && ((self.has_unmounted && change.adds_mount) || change.empties_directory);
         let is_harmless =
             endangered.is_empty() && prunes && change.new_secret.is_none() && !is_in_doubt;
         let choice = if chance(&mut self.random, 25) || is_in_doubt {
