@@ -39,13 +39,14 @@ enum SlotOutcome {
 }
 
 impl World {
-    /// Whether a move is stopping its task. Moves are far apart, so one may begin just before [`END`](crate::END).
+    /// Whether a move may be stopping or starting a task. Moves are far apart, so one may begin just before [`END`](crate::END).
     pub(crate) fn is_rebalancing(&self) -> bool {
         let view = &self.checker.reference;
         view.tasks().any(|it| {
             (view.service(&it.service)).is_some_and(|it| it.spec.auto_rebalance)
-                && !it.is_wanted()
-                && !it.status.state.is_terminal()
+                && it.holds_resources()
+                && it.desired != DesiredState::Ready
+                && (!it.is_wanted() || it.status.state < TaskState::Running)
                 && self.now < crate::world::START + crate::END + BETWEEN_MOVES
         })
     }
