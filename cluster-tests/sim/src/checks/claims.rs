@@ -81,7 +81,11 @@ pub(super) fn is_paused(step: &Step<'_>, task: &Task) -> bool {
     let claim = volume(task).and_then(|name| step.view.claim(&name));
     // The steps of a backup leave no index in the claim.
     let failure = claim.and_then(|it| it.backups.as_ref()?.failure.as_ref());
-    failure.is_some_and(|it| it.at + BACKUP_SLACK >= step.at)
+    // Turning claims off drops them, with their pauses.
+    let are_just_off = (step.view.cluster())
+        .is_some_and(|it| !it.spec.volume_claims && step.is_fresh(it.meta.changed));
+    (are_just_off && volume(task).is_some())
+        || failure.is_some_and(|it| it.at + BACKUP_SLACK >= step.at)
         || claim.is_some_and(|it| {
             it.is_paused() || (it.moved.is_some() && step.is_fresh(it.meta.changed))
         })

@@ -659,3 +659,27 @@ fn a_needless_move_is_accepted_only_if_its_task_has_just_changed() {
         assert_verdict(verdict, is_accepted, "without improving the spread");
     }
 }
+
+#[test]
+fn a_task_with_a_volume_may_be_stopped_only_just_after_claims_were_turned_off() {
+    for (name, entries_since, is_accepted) in [
+        ("queue", VIEW_AGE - 1, true),
+        ("queue", VIEW_AGE, false),
+        ("web", 0, false),
+    ] {
+        let mut history = History::new(spec(name, 1, UpdateOrder::StopFirst));
+        let cluster = history.store.cluster().unwrap();
+        let mut spec = cluster.spec.clone();
+        spec.volume_claims = false;
+        let update = Change::UpdateCluster {
+            if_version: cluster.meta.version,
+            spec,
+            worker_token: None,
+            manager_token: None,
+        };
+        history.commit(vec![update]).unwrap();
+        history.idle(entries_since);
+        let verdict = history.commit(vec![set_desired("first", DesiredState::Shutdown)]);
+        assert_verdict(verdict, is_accepted, "although it is up to date");
+    }
+}
