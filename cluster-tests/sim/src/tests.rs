@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 50] = [
+const REGRESSION_SEEDS: [u64; 51] = [
     302,
     343,
     664,
@@ -60,6 +60,7 @@ const REGRESSION_SEEDS: [u64; 50] = [
     7_300_001_327,
     7_300_001_652,
     7_400_002_765,
+    7_500_004_924,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

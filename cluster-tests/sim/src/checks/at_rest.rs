@@ -476,6 +476,9 @@ impl AtRest<'_> {
             TaskState::Running
                 if tasks.iter().any(|t| {
                     let keeps_old = config_of(self.service).order == UpdateOrder::StartFirst
+                        || (self.state() == Some(UpdateState::RollbackCompleted)
+                            && self.service.spec.rollback_config().order
+                                == UpdateOrder::StartFirst)
                         || t.predecessor.as_ref() == Some(&task.id);
                     keeps_old && is_finished_permanently(t) && self.has_current_spec(t)
                 }) =>

@@ -683,3 +683,26 @@ fn a_task_with_a_volume_may_be_stopped_only_just_after_claims_were_turned_off() 
         assert_verdict(verdict, is_accepted, "although it is up to date");
     }
 }
+
+#[test]
+fn an_old_task_outlasts_a_rollback_only_if_that_has_started_its_successor_first() {
+    for order in [UpdateOrder::StartFirst, UpdateOrder::StopFirst] {
+        let mut spec = spec("web", 1, UpdateOrder::StopFirst);
+        spec.rollback = Some(UpdateConfig {
+            order,
+            ..spec.rollback_config()
+        });
+        let mut history = History::new(spec);
+        history.update_image();
+        let changes = vec![
+            history.create("second", 1, DesiredState::Ready),
+            set_state("second", TaskState::Rejected),
+            set_desired("second", DesiredState::Shutdown),
+        ];
+        history.commit(changes).unwrap();
+        // Only the rule at rest is under test.
+        let _ = history.set_update_state(UpdateState::RollbackCompleted);
+        let is_accepted = order == UpdateOrder::StartFirst;
+        assert_verdict(history.at_rest(), is_accepted, "runs an old task");
+    }
+}
