@@ -231,21 +231,23 @@ fn a_successor_does_not_take_the_place_of_another_slots_predecessor() {
 
 #[test]
 fn a_predecessor_keeps_its_place_while_its_successor_is_prepared_elsewhere() {
-    let mut f = Fixture::new("a\nb pause");
-    f.service("web", "max=1", 1..=1);
-    f.schedule();
-    f.set_node("a pause");
-    f.set_node("b");
+    let mut f = Fixture::new("a\nb\nc pause");
+    f.service("web", "max=1", 1..=2);
+    f.check("web", "1: a\n2: b");
+    for line in ["a pause", "b pause", "c"] {
+        f.set_node(line);
+    }
     f.successor("web", 1);
-    f.schedule();
+    f.check("web", "1: a\n1: c\n2: b");
     f.set_node("a");
-    f.tasks("web", 2..=2);
+    f.successor("web", 2);
     let node = |f: &mut Fixture| {
         f.schedule();
-        f.store.task(&"web2".into()).unwrap().node.clone()
+        f.store.task(&"web2-next".into()).unwrap().node.clone()
     };
     assert_eq!(node(&mut f), None);
     f.desire("web1", DesiredState::Shutdown);
+    f.apply(vec![f.state("web1", TaskState::Shutdown)]);
     assert_eq!(node(&mut f), Some("a".into()));
 }
 
