@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 51] = [
+const REGRESSION_SEEDS: [u64; 52] = [
     302,
     343,
     664,
@@ -28,6 +28,7 @@ const REGRESSION_SEEDS: [u64; 51] = [
     3_296_700_219,
     3_296_700_471,
     3_296_700_910,
+    4_194_630_256,
     4_500_000_163,
     4_600_000_485,
     4_700_000_965,

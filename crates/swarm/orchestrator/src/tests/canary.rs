@@ -219,6 +219,20 @@ fn scaling_down_removes_a_finished_slot_although_it_would_be_the_canary() {
 }
 
 #[test]
+fn scaling_down_removes_a_finished_slot_that_once_ran_the_same_spec() {
+    let mut world = held(|s| restart(s, RestartCondition::None, 0));
+    world.roll_back();
+    world.advance(LONG);
+    world.end(1, TaskState::Failed);
+    world.update(|s| {
+        image(s, "v2");
+        s.mode = Mode::Replicated { replicas: Some(2) };
+    });
+    assert_awaits(&mut world, "v2 good");
+    assert_eq!([2, 3].map(|slot| world.live(slot).slot), [2, 3]);
+}
+
+#[test]
 fn a_rejected_canary_is_never_the_rollback_target() {
     let rejections: [fn(&mut World); 3] = [
         |world| world.end(1, TaskState::Failed),

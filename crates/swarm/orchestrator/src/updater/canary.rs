@@ -53,7 +53,7 @@ pub(crate) fn choose(plan: &mut ServicePlan<'_>) {
         false => {
             let replicas = usize::try_from(service.spec.replicas()).unwrap_or(usize::MAX);
             wanted = wanted.min(replicas);
-            let slots = replica_slots(plan, replicas, wanted);
+            let slots = replica_slots(plan, replicas, wanted, canary.since);
             slots.into_iter().map(ranked).collect()
         }
     };
@@ -94,13 +94,18 @@ pub(crate) fn choose(plan: &mut ServicePlan<'_>) {
 
 /// The occupied slots, and up to `limit` of those that this pass adds. Slots whose last task has ended before the update
 /// are left to scaling down, which spares canaries and would otherwise remove running tasks.
-fn replica_slots(plan: &ServicePlan<'_>, replicas: usize, limit: usize) -> Vec<SlotKey> {
+fn replica_slots(
+    plan: &ServicePlan<'_>,
+    replicas: usize,
+    limit: usize,
+    since: u64,
+) -> Vec<SlotKey> {
     let mut slots = plan.keys();
     slots.retain(|slot| slot::is_occupied(plan, slot));
     let missing = replicas.saturating_sub(slots.len());
     let surplus = slots.len().saturating_sub(replicas);
-    let has_ended =
-        |slot: &mut SlotKey| !(plan.slots[slot].iter()).any(|m| m.is_wanted() || m.current);
+    let counts = |m: &Member| m.is_wanted() || (m.current && was_canary(m, since));
+    let has_ended = |slot: &mut SlotKey| !plan.slots[slot].iter().any(counts);
     slots.extract_if(.., has_ended).take(surplus).for_each(drop);
     let free = (1..).map(SlotKey::Replica);
     let free = free.filter(|slot| !slot::is_occupied(plan, slot));
