@@ -248,9 +248,36 @@ fn an_anonymous_volume_inside_of_a_later_one_moves_with_it() {
 }
 
 #[test]
+fn an_anonymous_volume_that_stays_or_is_replaced_does_not_move() {
+    // A volume that is expected in vain would be taken for the successor of the removed `./x`.
+    let before = "db named:/t /t/data ./x:/e";
+    deployed(before)
+        .deploy(&file("db named:/u /t/data"), "")
+        .unwrap();
+    let replaced = file("db named:/t other:/t/data; pg named:/u");
+    let refusal = deployed(before).deploy(&replaced, "").unwrap_err();
+    assert!(!refusal.contains("app_pg.at."), "{refusal}");
+}
+
+#[test]
+fn replicas_miss_an_anonymous_volume_inside_of_one_that_they_get_but_a_job_does_not() {
+    let mut swarm = deployed("db /t/data other:/x");
+    swarm.deploy(&file("db named:/t other:/x"), "").unwrap();
+    let replicas = file("db other:/x; pg* named:/t");
+    has(
+        &swarm.deploy(&replicas, "").unwrap_err(),
+        "not the data in volume app_db.at.t.data",
+    );
+    let job = "db other:/x; pg: {image: pg, deploy: {mode: replicated-job}, volumes: [named:/t]}";
+    swarm.deploy(&file(job), "").unwrap();
+}
+
+#[test]
 fn an_anonymous_volume_inside_of_a_later_one_outlasts_a_rename() {
     let mut swarm = deployed("db /t/data");
     swarm.deploy(&file("db named:/t"), "").unwrap();
+    let refusal = swarm.deploy(&file("pg other:/t"), "").unwrap_err();
+    has(&refusal, " app_pg.at.t.data`");
     let refusal = swarm.deploy(&file("pg named:/t"), "").unwrap_err();
     has(&refusal, "export app_db.at.t.data | ");
     has(&refusal, " app_pg.at.t.data`");

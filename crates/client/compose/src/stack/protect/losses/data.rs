@@ -11,7 +11,6 @@ use crate::Warning;
 use crate::paths::join;
 use crate::stack::protect::files::inside;
 use crate::stack::protect::places::{Places, below, quoted};
-use crate::stack::protect::volumes::is_single;
 use crate::stack::protect::{PROTECTED, Work, is_job, key_of, names};
 use crate::stack::{IMAGE, Stack};
 
@@ -118,11 +117,7 @@ fn displaced(work: &Work<'_>, stack: &Stack, before: &[Use], after: &[Use]) -> V
         let Some((_, part)) = around.filter(|it| !after.contains(it.0)) else {
             continue;
         };
-        for spec in stack
-            .services
-            .iter()
-            .filter(|it| !is_job(it) && is_single(it))
-        {
+        for spec in stack.services.iter().filter(|it| !is_job(it)) {
             let had = paths(&others, &spec.name, &part);
             for target in paths(after, &spec.name, &part) {
                 let name =
