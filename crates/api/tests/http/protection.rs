@@ -119,3 +119,47 @@ async fn the_client_of_0_6_0_keeps_the_labels_that_it_does_not_know() {
         assert_eq!(labels("shop_db"), kept);
     }
 }
+
+#[tokio::test]
+async fn other_clients_write_what_drops_nothing() {
+    let (server, fake) = start();
+    let create = async |spec: &Value| post(&server, OTHERS[0], "/services/create", spec).await;
+    for name in ["shop_first", "shop_second"] {
+        let plain = without(protected(name), &PROTECTION);
+        create(&plain).await.expect(201);
+    }
+    let mounts = json!([
+        {"Type": "volume", "Source": "shop_named", "Target": "/named"},
+        {"Type": "bind", "Source": "/etc/ssl", "Target": "/ssl"},
+    ]);
+    let spec = without(with_mounts(mounts), &["starling.standby"]);
+    create(&spec).await.expect(201);
+    create(&protected("shop_web")).await.expect(201);
+    let version = fake.service("shop_db").meta.version;
+    let update = format!("/services/shop_db/update?version={version}");
+    post(&server, OTHERS[0], &update, &spec).await.expect(200);
+}
+
+#[tokio::test]
+async fn the_client_of_0_6_0_gets_no_label_against_its_own_spec() {
+    let (server, fake) = start();
+    let (host, name) = ("starling.stack.host", "starling.stack.hostname");
+    let label = |service, key: &str| fake.service(service).spec.labels.get(key).cloned();
+    let mut spec = protected("shop_db");
+    (spec["Labels"][host], spec["Labels"][name]) = ("shared".into(), "mq".into());
+    spec["Mode"] = json!({"Replicated": {"Replicas": 2}});
+    (server.post("/services/create", spec.clone()).await).expect(201);
+    // A service with several replicas shares no host.
+    let new = post(&server, OURS[0], "/services/create", &protected("shop_web")).await;
+    new.expect(201);
+    assert_eq!(label("shop_web", host), None);
+
+    spec["Labels"][name] = "queue".into();
+    let unprotected = without(protected("shop_db"), &PROTECTION);
+    for (spec, expected) in [(spec, Some("queue")), (unprotected, None)] {
+        let version = fake.service("shop_db").meta.version;
+        let update = format!("/services/shop_db/update?version={version}");
+        post(&server, OURS[0], &update, &spec).await.expect(200);
+        assert_eq!(label("shop_db", name).as_deref(), expected);
+    }
+}

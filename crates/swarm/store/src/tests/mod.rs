@@ -1,5 +1,6 @@
 mod cluster;
 mod disposable;
+mod former_writers;
 mod guards;
 mod host_names;
 mod networks;

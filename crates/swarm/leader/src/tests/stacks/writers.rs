@@ -4,6 +4,7 @@ use super::*;
 use crate::tests::deployers::ask;
 use crate::writers::{Conflict, shared};
 use model::container::{Mount, MountKind, VolumeOptions};
+use model::one_off::ONE_OFF_LABEL;
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::CLAIM_LABEL;
 use model::volume::storage::SHARED_MOUNTS_LABEL;
@@ -175,6 +176,75 @@ fn an_earlier_writer_without_protection_is_listed_too() {
         changed(&db("db", "v1"), |it| it.force_update = 1),
     )
     .unwrap();
+}
+
+#[test]
+fn one_template_names_another_volume_for_each_service() {
+    let own = |spec| mounting(spec, "{{.Service.Name}}-data");
+    let mut h = swarm_with(&[with(own(app("db", "v1")), PROTECTED_LABEL, "true")]);
+    h.create(own(replicated("other", 1)));
+}
+
+#[test]
+fn a_global_writer_is_listed_and_a_one_off_task_is_not() {
+    let mut h = swarm_with(&[db("db", "v1")]);
+    let once = changed(&mounting(job("once", "v1"), "shop_data"), |it| {
+        (it.container.labels).insert(ONE_OFF_LABEL.into(), id(&h, "db").to_string());
+    });
+    let (id, spec) = ("once".into(), Arc::new(with(once, STACK_LABEL, "copy")));
+    h.write(vec![Change::CreateService { id, spec }]);
+    assert!(h.store.service(&"once".into()).is_some());
+    assert_eq!(listed(&h), []);
+    let mode = Mode::Global;
+    store(&mut h, ServiceSpec { mode, ..copy() });
+    assert_eq!(listed(&h), [Conflict::OtherStack]);
+}
+
+#[test]
+fn a_service_that_an_open_deploy_prunes_is_not_listed() {
+    // A single replica would make room at once.
+    let mut h = swarm_with(&[scaled(db("db", "v1"), 2)]);
+    h.send(deployment(&h, &[db("new", "other")], &["db"], None));
+    h.commit();
+    let old = h.store.service_by_name("shop_db").unwrap();
+    assert!(old.handover.is_leaving);
+    assert_eq!(listed(&h), []);
+}
+
+#[test]
+fn a_stored_writer_may_get_another_volume() {
+    let mut h = swarm_with(&[db("db", "v1")]);
+    let other = store(&mut h, copy());
+    let wider = changed(&copy(), |it| {
+        it.container.mounts.push(Mount {
+            source: "own".into(),
+            target: "/own".into(),
+            ..it.container.mounts[0].clone()
+        });
+    });
+    h.update(&other, wider).unwrap();
+}
+
+#[test]
+fn the_dry_run_of_an_update_sees_a_renamed_service() {
+    let mut h = swarm_with(&[db("db", "v1")]);
+    let id = store(&mut h, scaled(db("postgres", "v1"), 0));
+    let write = Write::UpdateService {
+        version: h.store.service(&id).unwrap().meta.version,
+        id,
+        spec: Arc::new(db("postgres", "v1")),
+    };
+    assert!(dry_run(&h, write).unwrap_err().contains(SECOND));
+}
+
+#[test]
+fn a_request_in_flight_is_no_second_writer_beside_one_with_its_name() {
+    let mut h = swarm_with(&[]);
+    h.send(creation(db("db", "v1")));
+    let second = h.send(creation(with(db("db", "v1"), STACK_LABEL, "copy")));
+    h.settle();
+    let error = h.replies.remove(&second).unwrap().unwrap_err();
+    assert!(!error.to_string().contains(SECOND), "{error}");
 }
 
 #[test]
