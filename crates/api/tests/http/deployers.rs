@@ -7,6 +7,7 @@ use model::actor::{Actor, Grant, STACK_LABEL, UserRole};
 use model::one_off::ONE_OFF_LABEL;
 use model::replicas::Replicas;
 use model::task::ContainerStatus;
+use model::volume::relocation::{Cause, Relocation};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -83,6 +84,34 @@ async fn other_stacks_are_neither_listed_nor_found() {
         server.get(&path.replace("STACK", "shop")).await.expect(200);
         server.get(&path.replace("STACK", "bank")).await.expect(404);
     }
+}
+
+#[tokio::test]
+async fn only_the_relocations_of_its_stacks_are_shown_and_without_their_errors() {
+    let (server, fake, _) = start().await;
+    let entry = |(stack, error): (&str, &str)| {
+        Arc::new(Relocation {
+            id: "move".into(),
+            volume: format!("{stack}_x"),
+            stack: stack.into(),
+            at: model::Timestamp(1),
+            from: "w1".into(),
+            to: "w2".into(),
+            is_failover: true,
+            cause: Cause::Broken,
+            error: error.into(),
+            stopped_at: None,
+            pause: None,
+            age: std::time::Duration::ZERO,
+            has_all_writes: true,
+        })
+    };
+    let entries = [("shop", ""), ("shop", "/srv/secret is full"), ("bank", "")];
+    fake.state().relocations = entries.map(entry).into();
+    let list = server.get("/swarm/relocations").await.expect(200).text();
+    let counts = ["shop_x", "an admin can see why", "bank", "/srv"];
+    let counts = counts.map(|it| list.matches(it).count());
+    assert_eq!(counts, [2, 1, 0, 0], "{list}");
 }
 
 #[tokio::test]

@@ -70,6 +70,7 @@ pub(crate) struct FakeState {
     /// Whether listing volumes panics.
     pub(crate) panics: bool,
     pub(crate) routes: Vec<RouteStatus>,
+    pub(crate) relocations: Vec<Arc<model::volume::relocation::Relocation>>,
     pub(crate) route_counters: Vec<RouteCounters>,
     pub(crate) access_log: Vec<String>,
     /// The nanoseconds that have passed since [`NOW`].
@@ -485,10 +486,10 @@ impl FakeState {
             | Query::Reboots(_)
             | Query::WhatIf(_)
             | Query::Usage
-            | Query::Relocations
             | Query::Balance(_)
             | Query::WorseAfter(..)
             | Query::Images(_) => {}
+            Query::Relocations => found.relocations.clone_from(&self.relocations),
             Query::Routes => found.routes.clone_from(&self.routes),
             Query::Problems(_) => {
                 let held = self

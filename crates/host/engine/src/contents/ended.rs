@@ -62,3 +62,14 @@ impl Engine {
         )))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_does_not_count_as_absence() {
+        assert!(!was_found(Err(io::ErrorKind::NotFound.into())).unwrap());
+        was_found(Err(io::ErrorKind::PermissionDenied.into())).unwrap_err();
+    }
+}

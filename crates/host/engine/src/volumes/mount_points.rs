@@ -183,4 +183,39 @@ mod tests {
             ("alike b".into(), Vec::new())
         );
     }
+
+    #[test]
+    fn the_mode_marks_an_empty_file_and_no_other_kind() {
+        let volume = tempfile::tempdir().unwrap();
+        let root = OwnedFd::from(fs::File::open(volume.path()).unwrap());
+        for (name, kind) in [("file", FileType::RegularFile), ("pipe", FileType::Fifo)] {
+            rustix::fs::mknodat(&root, name, kind, Mode::from_raw_mode(MODE), 0).unwrap();
+            let status = rustix::fs::statat(&root, name, AtFlags::empty()).unwrap();
+            assert_eq!(is_marked(&status), name == "file");
+        }
+    }
+
+    #[test]
+    fn the_applications_directories_keep_their_modes_and_its_files_are_no_mount_points() {
+        let volume = tempfile::tempdir().unwrap();
+        let root = OwnedFd::from(fs::File::open(volume.path()).unwrap());
+        let own = volume.path().join("own");
+        fs::create_dir(&own).unwrap();
+        fs::set_permissions(&own, fs::Permissions::from_mode(0o700)).unwrap();
+        create(&root, Path::new("own/written")).unwrap();
+        assert_eq!(own.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+        assert_eq!(list(&root).unwrap(), b"own");
+        fs::write(own.join("written"), "data").unwrap();
+        assert!(!sweep(&root, Path::new(""), &|_| true).unwrap());
+    }
+
+    #[test]
+    fn a_sweep_ends_at_the_greatest_depth() {
+        let volume = tempfile::tempdir().unwrap();
+        let root = OwnedFd::from(fs::File::open(volume.path()).unwrap());
+        let deep = format!("{}file", "d/".repeat(MAX_DEPTH + 1));
+        create(&root, Path::new(&deep)).unwrap();
+        assert!(sweep(&root, Path::new(""), &|_| false).unwrap());
+        assert!(volume.path().join(deep).exists());
+    }
 }

@@ -1,22 +1,27 @@
 //! Stale decisions about standbys and failovers.
 
 use super::volumes::{self, claimed, data};
-use model::Change;
-use model::volume::standby::{Member, StandbyChange, Standbys};
+use crate::testing::{Fixture, node};
+use model::volume::moves::{Leftover, MoveChange, Spare};
+use model::volume::standby::{InStep, Member, StandbyChange, Standbys};
+use model::{Change, Claim, ClaimState, Feature, Timestamp};
 use std::time::Duration;
 
-/// Gives `data` the standby `copy` on `n2`.
-fn set(mark: &str) -> [Change; 1] {
-    let member = Member {
+fn member() -> Member {
+    Member {
         id: "copy".into(),
         node: "n2".into(),
         host: "host-n2".into(),
-    };
+    }
+}
+
+/// Gives `data` the standby `copy` on `n2`.
+fn set(mark: &str) -> [Change; 1] {
     [Change::Standbys(StandbyChange::Set {
         volume: "data".into(),
         mark: mark.into(),
         standbys: Box::new(Standbys {
-            members: vec![member],
+            members: vec![member()],
             ..Standbys::default()
         }),
     })]
@@ -62,4 +67,61 @@ fn a_decision_about_another_standby_failover_or_claim_is_refused() {
     f.must_apply(take_over("current"));
     assert_eq!(data(&f).node.as_str(), "n2");
     f.assert_refused(set("m"), "has another claim");
+}
+
+/// `data` has the old copies `own` and `foreign`. Only the first is spare for its present mark. Its standby is `copy`.
+fn with_old_copies(each_write: bool, is_listed: bool) -> Fixture {
+    let mut f = Fixture::new().in_cluster(Feature::SpareCopies.format(), false);
+    let (volume, mark) = ("data".into(), "m".into());
+    let mut claim = Claim::with_mark(volume, mark, "web", &node("n1"), ClaimState::Marked);
+    let old_copy = |(id, of): (&str, &str)| Leftover {
+        id: id.into(),
+        node: "n2".into(),
+        host: "host-n2".into(),
+        mark: id.into(),
+        is_handed_over: true,
+        spare: Some(Spare {
+            since: Timestamp(1),
+            of: of.into(),
+            is_expired: false,
+        }),
+    };
+    claim.retired = [("own", "m"), ("foreign", "other")].map(old_copy).into();
+    let mut standbys = Standbys {
+        members: vec![member()],
+        in_step: Some(InStep {
+            standbys: is_listed.then(|| member().id).into_iter().collect(),
+            ..InStep::default()
+        }),
+        ..Standbys::default()
+    };
+    standbys.policy.each_write = each_write;
+    claim.standbys = Some(standbys.into());
+    f.must_apply([Change::CreateClaim(Box::new(claim))]);
+    f
+}
+
+#[test]
+fn only_a_copy_that_is_spare_for_the_present_mark_expires() {
+    let expire = |id: &str| {
+        let (id, volume) = (id.into(), "data".into());
+        [Change::Move(MoveChange::Expire { id, volume })]
+    };
+    let mut f = with_old_copies(true, true);
+    for id in ["foreign", "unknown"] {
+        f.assert_refused(expire(id), "may have writes of its own");
+    }
+    f.must_apply(expire("own"));
+}
+
+#[test]
+fn old_copies_are_spare_only_after_a_failover_to_a_standby_that_got_each_write() {
+    for (each_write, is_listed) in [(true, true), (true, false), (false, true)] {
+        let mut f = with_old_copies(each_write, is_listed);
+        f.must_apply(begin("failover", "copy"));
+        f.must_apply(take_over("failover"));
+        let are_spare = Vec::from_iter(data(&f).retired.iter().map(|it| it.spare.is_some()));
+        let has_all = each_write && is_listed;
+        assert_eq!(are_spare, [has_all, false, has_all]);
+    }
 }

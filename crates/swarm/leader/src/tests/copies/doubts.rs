@@ -347,3 +347,103 @@ fn a_claim_that_is_replaced_without_an_operator_keeps_the_copy_of_a_failed_move(
         assert_eq!(h.data().discarded, [left]);
     }
 }
+
+/// Three nodes, and a claim of `data` on `a` with the mark `claimed`, which no service uses.
+fn claimed(state: ClaimState) -> Harness {
+    let mut h = unreported();
+    let node = h.store.node(&"a".into()).unwrap();
+    let claim = Claim::with_mark("data".into(), "claimed".into(), "db", node, state);
+    h.apply(vec![Change::CreateClaim(Box::new(claim))]);
+    h
+}
+
+#[test]
+fn a_successor_settles_a_copy_unless_it_is_the_given_up_source_of_a_standby() {
+    let standby = |of: &str| VolumeCopy::of_standby("data", "s", &[of.into()]).unwrap();
+    let newest = copy("newest", &["claimed", "newer"]);
+    for (other, is_settled, older, settles) in [
+        (newest, false, copy("newer", &["claimed"]), true),
+        (copy("new", &["old"]), true, copy("old", &[]), true),
+        (copy("other", &[]), false, standby("other"), true),
+        (copy("other", &[]), true, standby("other"), false),
+        (copy("claimed", &[]), true, standby("claimed"), true),
+    ] {
+        let mut h = claimed(ClaimState::New);
+        let other = VolumeCopy {
+            is_settled,
+            ..other
+        };
+        first_report(&mut h, "b", true, vec![other.clone()]);
+        first_report(&mut h, "c", true, vec![older]);
+        let found = decide(&h.store, false).concat().iter().any(|it| {
+            matches!(it, Change::SettleCopies { copies, .. } if copies.iter().any(|it| it.0.as_str() == "c"))
+        });
+        assert_eq!(found, settles, "{other:?}");
+    }
+}
+
+#[test]
+fn a_new_claim_from_a_backup_is_given_up_only_if_its_volume_is_known_to_be_missing() {
+    for doubt in [
+        "none", "later", "old node", "unread", "full", "present", "copy",
+    ] {
+        let mut h = claimed(ClaimState::New);
+        let claim = Box::new(h.data().clone());
+        h.upgraded
+            .extend((doubt != "old node").then(|| NodeId::from("a")));
+        h.connect(&"a".into());
+        h.settle();
+        h.restore(h.store.snapshot());
+        let removal = Change::RemoveClaim {
+            volume: "data".into(),
+        };
+        if doubt == "later" {
+            h.apply(vec![removal.clone(), Change::CreateClaim(claim)]);
+        }
+        let numbered = |number| VolumeCopy {
+            name: format!("v{number}"),
+            volume: format!("v{number}"),
+            ..cache()
+        };
+        let list = match doubt {
+            "full" => (0..MAX_COPIES).map(numbered).collect(),
+            "present" => vec![h.claimed_copy()],
+            _ => vec![cache()],
+        };
+        first_report(&mut h, "a", doubt != "unread", list);
+        if doubt == "copy" {
+            first_report(&mut h, "b", true, vec![copy("other", &[])]);
+        }
+        let is_given_up = decide(&h.store, false).contains(&vec![removal]);
+        assert_eq!(is_given_up, doubt == "none", "{doubt}");
+    }
+}
+
+#[test]
+fn an_adopted_claim_is_marked_only_by_a_mark_that_a_node_has_read_from_its_disk() {
+    for is_reported in [true, false] {
+        let mut h = claimed(ClaimState::Adopted);
+        first_report(&mut h, "a", is_reported, vec![copy("claimed", &[])]);
+        let marked = crate::volumes::copies::mark_reported(&h.store).count();
+        assert_eq!(marked, usize::from(is_reported));
+    }
+}
+
+#[test]
+fn a_new_claim_from_a_backup_stays_while_a_task_is_wanted_with_it() {
+    let mut h = unreported();
+    h.upgraded.insert("a".into());
+    h.connect(&"a".into());
+    h.agents.get_mut("a").unwrap().silent = true;
+    h.start(db(1));
+    assert_eq!(h.data().state, ClaimState::New);
+    h.restore(h.store.snapshot());
+    first_report(&mut h, "a", true, Vec::new());
+    let status = model::NodeStatus {
+        state: model::NodeState::Down,
+        ..h.store.node(&"a".into()).unwrap().status.clone()
+    };
+    let id = "a".into();
+    h.apply(vec![Change::SetNodeStatus { id, status }]);
+    assert_eq!(decide(&h.store, false), Vec::<Vec<Change>>::new());
+}

@@ -94,8 +94,14 @@ fn a_current_standby_stays_although_its_node_has_an_unrelated_copy() {
 
 #[test]
 fn an_adopted_claim_is_marked_if_its_standby_shows_that_the_volume_had_a_mark() {
-    // Whether the standby has copied the volume with the claim's mark, and whether the primary has lost that.
-    for (has_mark, is_lost) in [(false, false), (true, false), (false, true)] {
+    // Whether the standby has copied the volume with the claim's mark, whether the primary has lost that, and whether the
+    // copy is this standby's.
+    for (has_mark, is_lost, is_own) in [
+        (false, false, true),
+        (true, false, true),
+        (false, true, true),
+        (false, true, false),
+    ] {
         let mut s = Swarm::newest(AUTO);
         s.deploy(labelled(db(0), AUTO));
         let own = VolumeCopy::of(s.claim());
@@ -110,13 +116,14 @@ fn an_adopted_claim_is_marked_if_its_standby_shows_that_the_volume_had_a_mark() 
         s.pass(5);
         let member = s.state().members[0].clone();
         let source = if has_mark { "chosen".into() } else { own.mark };
-        let copy = VolumeCopy::of_standby("data", member.id.as_str(), &[source]).unwrap();
+        let id = if is_own { member.id.as_str() } else { "other" };
+        let copy = VolumeCopy::of_standby("data", id, &[source]).unwrap();
         s.h.has(member.node.as_str(), &[copy]);
         if is_lost {
             s.h.has("a", &[]);
         }
         let is_marked = s.claim().state == model::ClaimState::Marked;
-        assert_eq!(is_marked, has_mark || is_lost);
+        assert_eq!(is_marked, has_mark || (is_lost && is_own));
     }
 }
 
