@@ -325,3 +325,20 @@ async fn an_examination_leaves_out_a_damaged_stream_and_reports_damage_until_the
         }
     }
 }
+
+#[tokio::test]
+async fn a_check_reads_packs_only_within_its_time_limit() {
+    for (limit, found) in [(Duration::from_nanos(1), None), (HOUR, DAMAGED)] {
+        let it = Fixture::new();
+        it.write("one", noise(1, 9000));
+        it.incremental().await;
+        harm(&it.largest_pack(), Harm::Changed);
+        let share = model::volume::backup::Share {
+            first: 0,
+            percent: 100,
+            limit,
+        };
+        let checked = check_share(it.access.clone(), share, quiet()).await;
+        assert_eq!(kind(checked), found, "{limit:?}");
+    }
+}

@@ -238,7 +238,7 @@ fn the_dry_run_of_an_update_sees_a_renamed_service() {
 }
 
 #[test]
-fn a_request_in_flight_is_no_second_writer_beside_one_with_its_name() {
+fn a_request_in_flight_is_not_a_second_writer_beside_one_with_its_name() {
     let mut h = swarm_with(&[]);
     h.send(creation(db("db", "v1")));
     let second = h.send(creation(with(db("db", "v1"), STACK_LABEL, "copy")));

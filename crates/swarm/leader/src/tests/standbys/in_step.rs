@@ -99,6 +99,16 @@ fn after_a_power_cut_of_all_hosts_a_standby_with_all_commits_takes_over_and_the_
     );
 }
 
+#[test]
+fn a_restarted_standby_waits_for_unsynced_writes_unless_a_loss_is_accepted() {
+    for (option, node) in [("", "a"), (",max-loss=10m", "c")] {
+        let mut s = Swarm::newest(&format!("{WRITE}{option}"));
+        s.edit = restarted;
+        s.lose("a", 120);
+        assert_eq!(s.claim().node.as_str(), node, "{option}");
+    }
+}
+
 pub(super) fn silence(_: &str, _: &Orders, report: &mut Report) -> bool {
     report
         .copies
