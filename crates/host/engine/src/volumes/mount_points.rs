@@ -216,6 +216,6 @@ mod tests {
         let deep = format!("{}file", "d/".repeat(MAX_DEPTH + 1));
         create(&root, Path::new(&deep)).unwrap();
         assert!(sweep(&root, Path::new(""), &|_| false).unwrap());
-        assert!(volume.path().join(deep).exists());
+        fs::metadata(volume.path().join(deep)).unwrap();
     }
 }

@@ -42,8 +42,8 @@ fn service_spec(text: &str) -> Arc<ServiceSpec> {
     for word in words {
         match word {
             "scaled" => spec.mode = Mode::Replicated { replicas: Some(2) },
-            "unprotected" => drop(spec.labels.remove(BACKUP_LABEL)),
-            "foreign" => drop(spec.labels.insert(STACK_LABEL.into(), "other".into())),
+            "unprotected" => spec.labels.remove(BACKUP_LABEL),
+            "foreign" => spec.labels.insert(STACK_LABEL.into(), "other".into()),
             "start-first" => {
                 let mut update = spec.update_config();
                 update.order = UpdateOrder::StartFirst;
