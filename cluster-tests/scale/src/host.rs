@@ -185,6 +185,7 @@ impl agent::Executor for Host {
             id: format!("{:0>64}", task.as_str()),
             pid: 1000 + i64::try_from(earlier).unwrap_or(0),
             exit_code: 0,
+            details: None,
         };
         let checked = false;
         Ok(Started { container, checked })

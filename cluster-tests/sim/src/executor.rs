@@ -127,6 +127,7 @@ impl World {
             id: format!("c-{host}-{}", self.hosts[host].next_pid),
             pid: 0,
             exit_code: 0,
+            details: None,
         };
         let container = Container {
             task,

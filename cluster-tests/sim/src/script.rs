@@ -229,7 +229,7 @@ impl World {
                 Some(("turns", parallelism)) => {
                     spec.drain = Some(DrainConfig {
                         parallelism: number(parallelism)?,
-                        order: UpdateOrder::StartFirst,
+                        order: Some(UpdateOrder::StartFirst),
                     });
                 }
                 Some((label, value)) => {
@@ -407,8 +407,8 @@ fn set_task(task: &mut TaskSpec, key: &str, value: &str) -> Result<bool, String>
 
 fn configure(config: &mut UpdateConfig, key: &str, value: &str) -> CommandResult {
     match (key, value) {
-        ("order", "start-first") => config.order = UpdateOrder::StartFirst,
-        ("order", "stop-first") => config.order = UpdateOrder::StopFirst,
+        ("order", "start-first") => config.order = Some(UpdateOrder::StartFirst),
+        ("order", "stop-first") => config.order = Some(UpdateOrder::StopFirst),
         ("parallelism", value) => config.parallelism = number(value)?,
         ("delay", value) => config.delay = seconds(value)?,
         ("monitor", value) => config.monitor = Some(seconds(value)?),

@@ -296,7 +296,7 @@ impl World {
     fn drain_config(&mut self) -> Option<DrainConfig> {
         self.rng.chance(65).then(|| DrainConfig {
             parallelism: self.rng.below(3) as u64,
-            order: self.order(),
+            order: Some(self.order()),
         })
     }
 
@@ -430,7 +430,7 @@ impl World {
             failure_action: *self.rng.pick(&actions),
             monitor: Some(self.rng.millis(0, 5000)),
             max_failure_ratio: *self.rng.pick(&[0.0, 0.3, 1.0]),
-            order: self.order(),
+            order: Some(self.order()),
         }
     }
 

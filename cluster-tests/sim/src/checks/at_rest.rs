@@ -475,10 +475,10 @@ impl AtRest<'_> {
             // Its successor has exited permanently or, under stop-first, was never prepared.
             TaskState::Running
                 if tasks.iter().any(|t| {
-                    let keeps_old = config_of(self.service).order == UpdateOrder::StartFirst
+                    let keeps_old = config_of(self.service).order == Some(UpdateOrder::StartFirst)
                         || (self.state() == Some(UpdateState::RollbackCompleted)
                             && self.service.spec.rollback_config().order
-                                == UpdateOrder::StartFirst)
+                                == Some(UpdateOrder::StartFirst))
                         || t.predecessor.as_ref() == Some(&task.id);
                     keeps_old && is_finished_permanently(t) && self.has_current_spec(t)
                 }) =>

@@ -45,7 +45,7 @@ fn spec(name: &str, replicas: u64, order: UpdateOrder) -> ServiceSpec {
         ..ServiceSpec::default()
     };
     spec.update = Some(UpdateConfig {
-        order,
+        order: Some(order),
         ..spec.update_config()
     });
     Arc::make_mut(&mut spec.task).restart = Some(RestartPolicy {
@@ -279,7 +279,7 @@ impl History {
         spec.availability = Availability::Drain;
         spec.drain = Some(DrainConfig {
             parallelism: 1,
-            order: UpdateOrder::StartFirst,
+            order: Some(UpdateOrder::StartFirst),
         });
         let change = Change::UpdateNodeSpec {
             id,
@@ -689,7 +689,7 @@ fn an_old_task_outlasts_a_rollback_only_if_that_has_started_its_successor_first(
     for order in [UpdateOrder::StartFirst, UpdateOrder::StopFirst] {
         let mut spec = spec("web", 1, UpdateOrder::StopFirst);
         spec.rollback = Some(UpdateConfig {
-            order,
+            order: Some(order),
             ..spec.rollback_config()
         });
         let mut history = History::new(spec);

@@ -124,7 +124,10 @@ impl Updates {
             return Ok(false);
         }
         let configs = configs(step, service);
-        if configs.iter().all(|c| c.order == UpdateOrder::StartFirst) {
+        if configs
+            .iter()
+            .all(|c| c.order == Some(UpdateOrder::StartFirst))
+        {
             // The successor may have exited just after the leader saw it running.
             let runs = |t: &Task| {
                 t.status.state == TaskState::Running
@@ -253,7 +256,7 @@ pub(super) fn configs(step: &Step<'_>, service: &Service) -> Vec<UpdateConfig> {
 }
 
 fn is_start_first(service: &Service) -> bool {
-    config_of(service).order == UpdateOrder::StartFirst
+    config_of(service).order == Some(UpdateOrder::StartFirst)
 }
 
 /// Whether the node is being drained start-first.
@@ -261,7 +264,7 @@ fn is_drained_start_first(node: &Node) -> bool {
     let drain = node.spec.drain;
     node.spec.availability == Availability::Drain
         && node.status.state != NodeState::Down
-        && drain.is_some_and(|drain| drain.order == UpdateOrder::StartFirst)
+        && drain.is_some_and(|drain| drain.order == Some(UpdateOrder::StartFirst))
 }
 
 /// Whether the task's template or endpoint differs from the service's. Such a task may still be up to date if only

@@ -261,7 +261,7 @@ pub(super) fn drain(
 ) -> Result<Option<model::node::DrainConfig>, ApiError> {
     let change = sent.map_or(Change::Keep, |s| s.drain);
     pick(change, &current, |asked| {
-        let order = super::service_in::order(&asked.order).ok_or_else(|| {
+        let order = super::service_in::order(&asked.order).map_err(|()| {
             invalid(format!(
                 "Starling.Drain.Order: '{}' is unknown, use stop-first or start-first",
                 asked.order

@@ -89,7 +89,7 @@ fn update_config(config: &json::UpdateConfig, of: &str) -> Result<UpdateConfig, 
         monitor: (!monitor.is_zero()).then_some(monitor),
         max_failure_ratio: config.max_failure_ratio,
         order: order(&config.order)
-            .ok_or_else(|| bad("unrecognized update order", &config.order))?,
+            .map_err(|()| bad("unrecognized update order", &config.order))?,
     })
 }
 
@@ -97,12 +97,13 @@ fn bad(what: &str, text: &str) -> ApiError {
     ApiError::bad_request(format!("{what} {text}"))
 }
 
-/// Parses an update order. Empty text means the default.
-pub(super) fn order(text: &str) -> Option<UpdateOrder> {
+/// Parses an update order. Empty text leaves it unset.
+pub(super) fn order(text: &str) -> Result<Option<UpdateOrder>, ()> {
     match text {
-        "" | "stop-first" => Some(UpdateOrder::StopFirst),
-        "start-first" => Some(UpdateOrder::StartFirst),
-        _ => None,
+        "" => Ok(None),
+        "stop-first" => Ok(Some(UpdateOrder::StopFirst)),
+        "start-first" => Ok(Some(UpdateOrder::StartFirst)),
+        _ => Err(()),
     }
 }
 

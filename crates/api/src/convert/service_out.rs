@@ -165,11 +165,12 @@ fn update_config(config: &UpdateConfig, defaults: bool) -> json::UpdateConfig {
     }
 }
 
-/// The name of an update order.
-pub(super) fn order(order: UpdateOrder) -> &'static str {
+/// The name of an update order. An unset one stays empty even among defaults, because clients send those back.
+pub(super) fn order(order: Option<UpdateOrder>) -> &'static str {
     match order {
-        UpdateOrder::StopFirst => "stop-first",
-        UpdateOrder::StartFirst => "start-first",
+        None => "",
+        Some(UpdateOrder::StopFirst) => "stop-first",
+        Some(UpdateOrder::StartFirst) => "start-first",
     }
 }
 

@@ -164,7 +164,7 @@ async fn nodes() {
     // The drain configuration is cleared when the drain ends, and not before.
     let drain_config = model::node::DrainConfig {
         parallelism: 1,
-        order: model::service::UpdateOrder::StartFirst,
+        order: Some(model::service::UpdateOrder::StartFirst),
     };
     {
         let mut kept = fake.state();

@@ -38,6 +38,11 @@ impl Probe {
         or(self.config.timeout, Healthcheck::DEFAULT_TIMEOUT)
     }
 
+    /// The time between regular probes.
+    pub fn interval(&self) -> Duration {
+        or(self.config.interval, Healthcheck::DEFAULT_INTERVAL)
+    }
+
     /// Failures in a row that make it unhealthy.
     pub fn retries(&self) -> u64 {
         match self.config.retries {
@@ -55,7 +60,7 @@ impl Probe {
                 Healthcheck::DEFAULT_START_INTERVAL,
             )
         } else {
-            or(self.config.interval, Healthcheck::DEFAULT_INTERVAL)
+            self.interval()
         }
     }
 

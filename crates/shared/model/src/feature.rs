@@ -19,11 +19,13 @@ pub enum Release {
     V0_6,
     /// 0.7.0.
     V0_7,
+    /// 0.8.0.
+    V0_8,
 }
 
 impl Release {
     /// All of them, oldest first.
-    pub const ALL: [Release; 7] = [
+    pub const ALL: [Release; 8] = [
         Self::V0_1,
         Self::V0_2,
         Self::V0_3,
@@ -31,9 +33,10 @@ impl Release {
         Self::V0_5,
         Self::V0_6,
         Self::V0_7,
+        Self::V0_8,
     ];
     /// This version.
-    pub const CURRENT: Release = Release::V0_7;
+    pub const CURRENT: Release = Release::V0_8;
     /// The oldest release that may share a swarm with this one. Stored data stays readable whatever this is.
     pub const OLDEST_IN_SWARM: Release = Release::V0_1;
     /// The oldest release at which the daemon's setting `hold-version` can keep a node.
@@ -60,6 +63,7 @@ impl Release {
             Release::V0_5 => 6,
             Release::V0_6 => 7,
             Release::V0_7 => 8,
+            Release::V0_8 => 9,
         }
     }
 
@@ -197,6 +201,8 @@ features! {
     Relocations:      "the history of failovers and moves",   V0_7, Managers;
     SpareCopies:      "old copies that expire",               V0_7, Managers;
     StartTimes:       "the time that a task took to start",   V0_7, Managers;
+    UnsetOrders:      "an order that the swarm chooses",      V0_8, Managers;
+    ContainerDetails: "the ports and probes that tasks report", V0_8, Managers | OwnNode;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -127,7 +127,7 @@ impl ServiceSpec {
         };
         // A template gives each replica a volume of its own.
         let has_one_writer = |source: &str| {
-            self.update_config().order == UpdateOrder::StopFirst
+            self.update_config().order != Some(UpdateOrder::StartFirst)
                 && (self.replicas() <= 1 || source.contains("{{"))
         };
         let (ports, sources) = (host_ports(next), written(next));

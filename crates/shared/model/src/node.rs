@@ -122,8 +122,8 @@ pub struct NodeSpec {
 pub struct DrainConfig {
     /// How many of the node's tasks move at the same time; 0 means all.
     pub parallelism: u64,
-    /// With start-first, a task is stopped when its replacement runs elsewhere.
-    pub order: crate::service::UpdateOrder,
+    /// With start-first, a task is stopped when its replacement runs elsewhere. If it is unset, each service's own applies.
+    pub order: Option<crate::service::UpdateOrder>,
 }
 
 /// Role of a node, which its certificate carries.

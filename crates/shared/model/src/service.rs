@@ -184,8 +184,8 @@ pub struct UpdateConfig {
     pub monitor: Option<Duration>,
     /// The ratio of failed tasks to slots to replace above which the update fails; 0 to 1.
     pub max_failure_ratio: f32,
-    /// Which comes first, the stop of the old task or the start of the new one.
-    pub order: UpdateOrder,
+    /// Which comes first, the stop of the old task or the start of the new one. If it is unset, the orchestrator chooses.
+    pub order: Option<UpdateOrder>,
 }
 
 /// Validation rejects a NaN ratio. With `Eq`, shared values are compared by pointer first.
@@ -224,7 +224,7 @@ impl Default for UpdateConfig {
             failure_action: FailureAction::Pause,
             monitor: None,
             max_failure_ratio: 0.0,
-            order: UpdateOrder::StopFirst,
+            order: None,
         }
     }
 }
@@ -242,10 +242,9 @@ pub enum FailureAction {
 }
 
 /// Order within one slot.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum UpdateOrder {
     /// The old task stops before the new one starts.
-    #[default]
     StopFirst,
     /// The new task runs before the old one is asked to stop.
     StartFirst,

@@ -597,6 +597,19 @@ pub struct ContainerStatus {
     pub pid: i64,
     /// The exit code, once it has exited.
     pub exit_code: i64,
+    /// Absent until the container has started, and if its node or a manager is older than 0.8.0.
+    pub details: Option<ContainerDetails>,
+}
+
+/// What only a task's node knows of it, because it depends on the image or on the process.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ContainerDetails {
+    /// The TCP ports at which others reach it, in ascending order.
+    pub ports: Vec<u16>,
+    /// The time between the regular probes of its health check, if it has one.
+    pub probe_interval: Option<Duration>,
+    /// Whether it can write to a volume, including one that its image declares.
+    pub has_writable_volume: bool,
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! Derives a task's status from the state of its container.
 
 use agent::worker::{Existing, Exit, Health};
-use engine::{ContainerView, HealthStatus, Phase, Probe, State};
+use engine::{ContainerView, HealthStatus, MountKind, Phase, Probe, State};
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
 use model::Timestamp;
-use model::task::ContainerStatus;
+use model::task::{ContainerDetails, ContainerStatus};
 use tokio::sync::watch;
 
 /// Docker's error for a container that exited after its health check failed.
@@ -96,6 +96,17 @@ pub fn status(view: &ContainerView) -> ContainerStatus {
         id: view.record.id.clone(),
         pid: view.state.pid.into(),
         exit_code: view.state.exit_code.into(),
+        details: Some(details(view)),
+    }
+}
+
+fn details(view: &ContainerView) -> ContainerDetails {
+    let mut mounts = view.record.config.mounts.iter();
+    ContainerDetails {
+        ports: Vec::new(),
+        probe_interval: view.record.process.probe.as_ref().map(Probe::interval),
+        has_writable_volume: mounts
+            .any(|mount| !mount.read_only && matches!(mount.kind, MountKind::Volume(_))),
     }
 }
 

@@ -93,9 +93,14 @@ impl Leader {
             };
             let known = self.reports.waiting.get(&id).unwrap_or(&task.status);
             shorten(&mut status.error);
-            // Older managers would drop the mark, and their state would differ.
+            // Older managers would drop the mark and the details, and their state would differ.
             status.unready &= matches!(status.state, TaskState::Starting | TaskState::Running)
                 && step.view.has(Feature::Unready);
+            if let Some(container) = &mut status.container {
+                container
+                    .details
+                    .take_if(|_| !step.view.has(Feature::ContainerDetails));
+            }
             keep_reason(task, known, &mut status);
             if task.node.as_ref() != Some(&node) || !is_new_status(known, &status) {
                 continue;

@@ -119,13 +119,13 @@ fn order_on(plan: &ServicePlan<'_>, node: &Node, drain: DrainConfig) -> UpdateOr
         && exclusive_mounts(&plan.service.spec).next().is_some()
     {
         true => UpdateOrder::StopFirst,
-        false => drain.order,
+        false => drain.order.unwrap_or(UpdateOrder::StopFirst),
     }
 }
 
 /// The mounts that must not get a second writer from a reboot's drain, whose order no operator has chosen.
 pub fn exclusive_mounts(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
-    let stops_first = spec.update_config().order == UpdateOrder::StopFirst;
+    let stops_first = spec.update_config().order != Some(UpdateOrder::StartFirst);
     let has_files = |mount: &Mount| !mount.source.is_empty() && !mount.source.ends_with(".sock");
     let mounts = spec.task.container.mounts.iter();
     mounts.filter(move |mount| stops_first && !mount.read_only && has_files(mount))

@@ -34,7 +34,7 @@ fn config(plan: &ServicePlan<'_>) -> UpdateConfig {
 
 /// Whether a task may now start beside the one that it replaces.
 pub(crate) fn is_start_first(plan: &ServicePlan<'_>) -> bool {
-    config(plan).order == UpdateOrder::StartFirst
+    config(plan).order == Some(UpdateOrder::StartFirst)
 }
 
 fn is_paused(plan: &ServicePlan<'_>) -> bool {

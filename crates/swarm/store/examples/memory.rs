@@ -105,6 +105,7 @@ fn status(id: TaskId, state: TaskState, message: &str) -> Change {
             id: "0123456789abcdef".repeat(4),
             pid: 4711,
             exit_code: 0,
+            details: None,
         });
     }
     Change::SetTaskStatus { id, status }

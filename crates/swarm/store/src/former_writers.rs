@@ -204,7 +204,7 @@ impl Store {
         let former = self.tasks_using(claim).find(must_end)?;
         // Its own task ends only after this one has started.
         let mut own = self.tasks_of_service(&service.id);
-        let would_block = service.spec.update_config().order == UpdateOrder::StartFirst
+        let would_block = service.spec.update_config().order == Some(UpdateOrder::StartFirst)
             && own.any(|it| it.holds_resources() && self.exchanges_volumes(it));
         (!would_block).then_some(former)
     }

@@ -98,6 +98,7 @@ fn container(task: &TaskId) -> ContainerStatus {
         id: format!("c-{task}"),
         pid: 1,
         exit_code: 0,
+        details: None,
     }
 }
 

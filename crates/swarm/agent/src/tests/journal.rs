@@ -13,6 +13,7 @@ fn record() -> JournalRecord {
         id: "c0ffee".into(),
         pid: 0,
         exit_code: 1,
+        details: None,
     });
     JournalRecord::Task(Box::new(TaskRecord {
         task: task("a", DesiredState::Shutdown),

@@ -25,7 +25,7 @@ const MAX_REASON: usize = 600;
 /// The drain of a reboot moves all tasks at once. With a limit, a task that fits on no other node would hold up the rest.
 const START_FIRST: DrainConfig = DrainConfig {
     parallelism: 0,
-    order: UpdateOrder::StartFirst,
+    order: Some(UpdateOrder::StartFirst),
 };
 
 struct Turn<'a> {

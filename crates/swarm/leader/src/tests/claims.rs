@@ -94,7 +94,7 @@ impl Harness {
             availability,
             drain: Some(DrainConfig {
                 parallelism: 1,
-                order: UpdateOrder::StartFirst,
+                order: Some(UpdateOrder::StartFirst),
             }),
             ..node.spec.clone()
         };
@@ -412,7 +412,7 @@ fn a_start_first_update_starts_nothing_beside_a_task_on_a_silent_host() {
     let writer = ServiceSpec {
         host_wait: Some(HostWait::Forever),
         update: Some(UpdateConfig {
-            order: UpdateOrder::StartFirst,
+            order: Some(UpdateOrder::StartFirst),
             ..UpdateConfig::default()
         }),
         ..replicated("writer", 1)

@@ -170,7 +170,7 @@ fn the_last_copy_waits_for_every_task_and_none_starts_meanwhile() {
     h.settle();
     assert_eq!(h.moved("data").phase, Phase::Finishing);
 
-    let order = UpdateOrder::StartFirst;
+    let order = Some(UpdateOrder::StartFirst);
     let mut newer = changed(&db(1), |task| task.force_update = 1);
     newer.update = Some(UpdateConfig {
         order,

@@ -114,7 +114,7 @@ fn an_unplaceable_task_has_a_reason_and_blocks_the_update() {
     bounded.progress_deadline = Some(Duration::from_secs(60));
     bounded.update = Some(UpdateConfig {
         failure_action: FailureAction::Rollback,
-        order: UpdateOrder::StartFirst,
+        order: Some(UpdateOrder::StartFirst),
         ..UpdateConfig::default()
     });
     let plan = plan_for(&harness, update(bounded)).unwrap();
@@ -139,7 +139,7 @@ fn plans_cover_drains_and_all_completions_of_a_job() {
             availability: Availability::Drain,
             drain: Some(DrainConfig {
                 parallelism: 1,
-                order: UpdateOrder::StartFirst,
+                order: Some(UpdateOrder::StartFirst),
             }),
             ..node.spec.clone()
         },
@@ -227,11 +227,11 @@ fn build_spec(name: &str, mode: &Mode, change: &SpecChoice) -> ServiceSpec {
     if !mode.is_job() {
         spec.update = Some(UpdateConfig {
             parallelism: *parallelism,
-            order: if *start_first {
+            order: Some(if *start_first {
                 UpdateOrder::StartFirst
             } else {
                 UpdateOrder::StopFirst
-            },
+            }),
             ..UpdateConfig::default()
         });
     }

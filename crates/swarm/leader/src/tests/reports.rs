@@ -39,6 +39,7 @@ fn only_news_from_the_tasks_own_node_is_written() {
                     id: "c".into(),
                     pid: 1,
                     exit_code: 0,
+                    details: None,
                 })
             },
             true,

@@ -16,7 +16,7 @@ const LAN: &str = "http://shop.test,port=9000,allow=192.0.2.0/24";
 fn web(route: &str, image: &str, failure_action: FailureAction) -> ServiceSpec {
     ServiceSpec {
         update: Some(UpdateConfig {
-            order: UpdateOrder::StartFirst,
+            order: Some(UpdateOrder::StartFirst),
             failure_action,
             ..UpdateConfig::default()
         }),

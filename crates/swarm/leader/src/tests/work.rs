@@ -164,7 +164,7 @@ impl Shape {
             failure_action: model::service::FailureAction::Pause,
             monitor: Some(Duration::from_millis(1)),
             max_failure_ratio: 0.0,
-            order: UpdateOrder::StopFirst,
+            order: Some(UpdateOrder::StopFirst),
         });
         spec
     }

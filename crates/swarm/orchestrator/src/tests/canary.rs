@@ -79,7 +79,7 @@ fn an_update_holds_after_its_canaries_until_it_is_promoted() {
             world.create(4, |s| {
                 s.update_canary = 2;
                 s.progress_deadline = Some(30 * SECOND);
-                s.update = config(|c| (c.order, c.parallelism) = (order, parallelism));
+                s.update = config(|c| (c.order, c.parallelism) = (Some(order), parallelism));
             });
             assert_eq!(world.service().canary, None, "a first start has none");
             world.update(|s| image(s, "v2"));

@@ -99,6 +99,7 @@ fn a_claim_is_marked_once_a_task_that_was_sent_with_it_has_a_container() {
             id: "c".into(),
             pid: 0,
             exit_code: 1,
+            details: None,
         });
         world.commit(vec![Change::SetTaskStatus { id, status }]);
         world.decide();
@@ -120,7 +121,7 @@ fn turning_claims_on_adopts_the_volume_of_the_running_task_or_else_of_the_last()
         writes(s);
         image(s, "hung");
         restart(s, RestartCondition::None, 0);
-        s.update = config(|it| it.order = UpdateOrder::StartFirst);
+        s.update = config(|it| it.order = Some(UpdateOrder::StartFirst));
     });
     assert!(nodes(&world).is_empty());
     world.behaviours.remove("hung");

@@ -215,7 +215,7 @@ fn jobs_move_too() {
 fn of_two_old_tasks_the_one_on_the_active_node_stays() {
     let mut world = World::with_nodes(&["n1", "n2"]);
     world.create(1, |spec| {
-        spec.update = config(|c| c.order = UpdateOrder::StartFirst);
+        spec.update = config(|c| c.order = Some(UpdateOrder::StartFirst));
         spec.rollback.clone_from(&spec.update);
         spec.progress_deadline = Some(5 * SECOND);
     });
@@ -236,7 +236,7 @@ fn of_two_old_tasks_the_one_on_the_active_node_stays() {
         spec.availability = Availability::Drain;
         spec.drain = Some(DrainConfig {
             parallelism: 1,
-            order: UpdateOrder::StopFirst,
+            order: Some(UpdateOrder::StopFirst),
         });
     });
     let service = world.service().clone();

@@ -67,7 +67,7 @@ fn role_constraints_use_the_actual_role_not_the_desired_one() {
 fn a_service_change_is_left_to_the_updater() {
     let mut world = World::new();
     world.create(6, |s| {
-        s.update = config(|c| c.order = UpdateOrder::StartFirst)
+        s.update = config(|c| c.order = Some(UpdateOrder::StartFirst))
     });
     world.fewest_running = Some(usize::MAX);
     world.update(|s| constraints(s, &["node.id!=n2"]));

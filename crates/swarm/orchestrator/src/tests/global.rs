@@ -122,7 +122,7 @@ fn updates_roll_over_the_nodes() {
         let mut world = World::new();
         world.create_as("s", Mode::Global, |s| {
             s.update = config(|c| {
-                c.order = order;
+                c.order = Some(order);
                 c.delay = 10 * SECOND;
             });
         });
@@ -256,7 +256,7 @@ fn a_global_service_ignores_max_replicas() {
             max_replicas: 1,
             ..Default::default()
         });
-        s.update = config(|c| c.order = UpdateOrder::StartFirst);
+        s.update = config(|c| c.order = Some(UpdateOrder::StartFirst));
     });
     world.update(force);
     world.advance(60 * SECOND);

@@ -41,7 +41,7 @@ fn start_first_starts_nothing_beside_a_task_on_a_silent_host() {
     let mut world = World::new();
     world.create(1, |s| {
         s.host_wait = Some(HostWait::Forever);
-        s.update = config(|it| it.order = UpdateOrder::StartFirst);
+        s.update = config(|it| it.order = Some(UpdateOrder::StartFirst));
     });
     world.node_state("n1", NodeState::Down);
     world.update(force);

@@ -38,13 +38,17 @@ impl Invariants {
         }
         if let Event::Service(Changed { new: Some(new), .. }) = event {
             let configs = [new.spec.update_config(), new.spec.rollback_config()];
-            if configs.iter().any(|c| c.order == UpdateOrder::StartFirst) {
+            if configs
+                .iter()
+                .any(|c| c.order == Some(UpdateOrder::StartFirst))
+            {
                 self.start_first.insert(new.id.clone());
             }
         }
         if let Event::Node(Changed { new: Some(new), .. }) = event {
             let drain = new.spec.drain;
-            self.drained_start_first |= drain.is_some_and(|d| d.order == UpdateOrder::StartFirst);
+            self.drained_start_first |=
+                drain.is_some_and(|d| d.order == Some(UpdateOrder::StartFirst));
         }
         if let Event::Task(Changed {
             old: None,

@@ -132,7 +132,7 @@ impl Run {
             max_failure_ratio: self.rng.pick(&[0.0, 0.0, 0.3, 1.0]),
             order: self
                 .rng
-                .pick(&[UpdateOrder::StopFirst, UpdateOrder::StartFirst]),
+                .pick(&[Some(UpdateOrder::StopFirst), Some(UpdateOrder::StartFirst)]),
         }
     }
 
@@ -296,7 +296,7 @@ impl Run {
                 ]);
                 let order = self
                     .rng
-                    .pick(&[UpdateOrder::StartFirst, UpdateOrder::StopFirst]);
+                    .pick(&[Some(UpdateOrder::StartFirst), Some(UpdateOrder::StopFirst)]);
                 let parallelism = self.rng.below(3);
                 let drain = DrainConfig { parallelism, order };
                 let drain = self.rng.pick(&[None, Some(drain)]);

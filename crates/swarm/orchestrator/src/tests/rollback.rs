@@ -159,7 +159,7 @@ fn without_an_older_specification_a_failed_update_pauses() {
     world.create(1, |s| {
         back(FailureAction::Rollback)(s);
         if let Some(update) = &mut s.update {
-            update.order = UpdateOrder::StartFirst;
+            update.order = Some(UpdateOrder::StartFirst);
         }
     });
     world.update(|s| image(s, "hung"));
@@ -213,7 +213,7 @@ fn an_update_without_progress_fails_after_its_deadline() {
         world.create(3, |s| {
             s.update = config(|c| {
                 c.failure_action = action;
-                c.order = UpdateOrder::StartFirst;
+                c.order = Some(UpdateOrder::StartFirst);
             });
             s.progress_deadline = Some(120 * SECOND);
         });
@@ -258,7 +258,7 @@ fn a_rollback_has_the_deadline_of_the_update_that_failed() {
 fn without_a_deadline_an_update_waits_for_ever_as_in_docker() {
     let mut world = World::new();
     world.create(1, |s| {
-        s.update = config(|c| c.order = UpdateOrder::StartFirst)
+        s.update = config(|c| c.order = Some(UpdateOrder::StartFirst))
     });
     world.update(|s| image(s, "hung"));
     world.advance(Duration::from_secs(48 * 3600));

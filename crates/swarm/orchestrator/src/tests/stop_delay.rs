@@ -12,7 +12,7 @@ fn service(replicas: u64, order: UpdateOrder) -> World {
     let mut world = World::new();
     world.create(replicas, |spec| {
         spec.stop_delay = Some(DELAY);
-        spec.update = config(|update| update.order = order);
+        spec.update = config(|update| update.order = Some(order));
     });
     world
 }
@@ -71,7 +71,8 @@ fn a_task_that_may_share_devices_waits_even_after_a_change_to_start_first() {
     let successor = world.store.tasks().find(|t| t.predecessor.is_some());
     let id = successor.unwrap().id.clone();
     let state = |world: &World| world.store.task(&id).unwrap().status.state;
-    world.update(|spec| spec.update = config(|update| update.order = UpdateOrder::StartFirst));
+    world
+        .update(|spec| spec.update = config(|update| update.order = Some(UpdateOrder::StartFirst)));
     assert_eq!(state(&world), TaskState::Ready);
     world.advance(DELAY);
     assert_eq!(state(&world), TaskState::Running);

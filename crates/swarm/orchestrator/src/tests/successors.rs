@@ -79,7 +79,7 @@ fn a_waiting_successor_is_withdrawn_when_the_update_pauses_or_becomes_start_firs
     world.check("1:running,assigned(shutdown)");
 
     let mut world = preparing();
-    world.update(|s| s.update = config(|it| it.order = UpdateOrder::StartFirst));
+    world.update(|s| s.update = config(|it| it.order = Some(UpdateOrder::StartFirst)));
     world.check("1:running,assigned(shutdown),assigned(running)");
 }
 
@@ -118,7 +118,7 @@ fn a_start_first_drain_keeps_the_old_task_of_a_stop_first_service_and_the_revers
         ),
     ] {
         let mut world = World::with_nodes(&["n1", "n2"]);
-        world.create(1, |s| s.update = config(|it| it.order = of_service));
+        world.create(1, |s| s.update = config(|it| it.order = Some(of_service)));
         world.silent.push("n2".into());
         world.drain("n1", 1, of_drain);
         world.check(expected);

@@ -44,7 +44,7 @@ fn stop_first_takes_parallelism_slots_out_and_start_first_none() {
         world.create(6, |s| {
             s.update = config(|c| {
                 c.parallelism = parallelism;
-                c.order = order;
+                c.order = Some(order);
             });
         });
         world.fewest_running = Some(usize::MAX);
@@ -122,7 +122,7 @@ fn a_bad_update_pauses_and_the_next_one_completes() {
 fn a_bad_start_first_update_keeps_all_old_tasks() {
     let mut world = World::new();
     world.create(3, |s| {
-        s.update = config(|c| c.order = UpdateOrder::StartFirst)
+        s.update = config(|c| c.order = Some(UpdateOrder::StartFirst))
     });
     world.fewest_running = Some(usize::MAX);
     world.update(|s| image(s, "bad"));
@@ -215,7 +215,7 @@ fn success_needs_a_running_task_of_the_new_spec_in_every_slot() {
     let mut world = World::new();
     world.create(2, |s| {
         s.update = config(|c| {
-            c.order = UpdateOrder::StartFirst;
+            c.order = Some(UpdateOrder::StartFirst);
             c.parallelism = 0;
         });
     });
@@ -251,7 +251,7 @@ fn a_failed_start_first_update_without_restarts_keeps_the_old_tasks() {
     world.create(2, |s| {
         restart(s, RestartCondition::None, 0);
         s.update = config(|c| {
-            c.order = UpdateOrder::StartFirst;
+            c.order = Some(UpdateOrder::StartFirst);
             c.failure_action = FailureAction::Continue;
         });
     });
@@ -267,7 +267,7 @@ fn an_update_that_continues_after_failures_backs_off() {
     let mut world = World::new();
     world.create(1, |s| {
         s.update = config(|c| {
-            c.order = UpdateOrder::StartFirst;
+            c.order = Some(UpdateOrder::StartFirst);
             c.failure_action = FailureAction::Continue;
         });
     });
@@ -308,7 +308,7 @@ fn marked_tasks_are_replaced_without_an_update_status() {
         let mut world = World::new();
         world.create(4, |s| {
             s.update = config(|c| {
-                c.order = order;
+                c.order = Some(order);
                 c.delay = 10 * SECOND;
             });
         });
@@ -387,7 +387,7 @@ fn switching_to_stop_first_during_an_update_respects_parallelism() {
     let mut world = World::new();
     world.create(3, |s| {
         s.update = config(|c| {
-            c.order = UpdateOrder::StartFirst;
+            c.order = Some(UpdateOrder::StartFirst);
             c.parallelism = 0;
         });
     });
@@ -404,7 +404,7 @@ fn overlapping_updates_leave_at_most_two_tasks_in_a_slot() {
     let mut world = World::new();
     world.create(2, |s| {
         s.update = config(|c| {
-            c.order = UpdateOrder::StartFirst;
+            c.order = Some(UpdateOrder::StartFirst);
             c.parallelism = 0;
         });
     });

@@ -474,7 +474,10 @@ impl World {
     pub(super) fn drain(&mut self, name: &str, parallelism: u64, order: UpdateOrder) {
         self.node_spec(name, |spec| {
             spec.availability = Availability::Drain;
-            spec.drain = Some(DrainConfig { parallelism, order });
+            spec.drain = Some(DrainConfig {
+                parallelism,
+                order: Some(order),
+            });
         });
     }
 

@@ -16,7 +16,7 @@ const MAX_PARALLELISM: u64 = 20_000;
 pub(crate) fn settle(plan: &mut ServicePlan<'_>) {
     withdraw_successors(plan);
     let paused = is_paused(plan);
-    let update_order = super::config(plan).order;
+    let update_order = super::config(plan).order.unwrap_or(UpdateOrder::StopFirst);
     let mut surplus = Vec::new();
     for (slot, members) in &plan.slots {
         let wanted = || members.iter().enumerate().filter(|(_, m)| m.is_wanted());
@@ -61,7 +61,7 @@ pub(crate) fn settle(plan: &mut ServicePlan<'_>) {
 /// has changed to start-first.
 fn withdraw_successors(plan: &mut ServicePlan<'_>) {
     let paused = is_paused(plan);
-    let update_order = super::config(plan).order;
+    let update_order = super::config(plan).order.unwrap_or(UpdateOrder::StopFirst);
     let mut useless = Vec::new();
     for (slot, members) in &plan.slots {
         let waits = |m: &Member| m.is_wanted() && running_predecessor(members, m).is_some();
@@ -170,7 +170,9 @@ pub(super) fn replace(
         let occupation = occupation(plan, slot, config, ctx.now);
         let is_counted = !matches!(occupation, Occupation::Idle);
         let is_out = is_counted && (!runs || matches!(occupation, Occupation::Pausing(_)));
-        let order = drain::order_after_reboot(plan, members).unwrap_or(config.order);
+        let order = drain::order_after_reboot(plan, members)
+            .or(config.order)
+            .unwrap_or(UpdateOrder::StopFirst);
         let takes_out = order == UpdateOrder::StopFirst && runs;
         let others_out = out - u64::from(is_out);
         if (takes_out && others_out >= parallelism) || (!is_counted && busy >= parallelism) {

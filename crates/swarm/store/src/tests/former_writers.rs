@@ -46,7 +46,7 @@ fn service_spec(text: &str) -> Arc<ServiceSpec> {
             "foreign" => spec.labels.insert(STACK_LABEL.into(), "other".into()),
             "start-first" => {
                 let mut update = spec.update_config();
-                update.order = UpdateOrder::StartFirst;
+                update.order = Some(UpdateOrder::StartFirst);
                 spec.update = Some(update);
             }
             _ => (Arc::make_mut(&mut spec.task).container.mounts).push(mount(word)),

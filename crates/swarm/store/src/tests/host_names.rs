@@ -25,6 +25,7 @@ fn start(fixture: &mut Fixture, id: &str, slot: u64) -> Option<String> {
         id: id.repeat(64),
         pid: 1,
         exit_code: 0,
+        details: None,
     };
     let status = TaskStatus {
         container: Some(container),

@@ -116,6 +116,7 @@ fn every_kind_of_object_counts_with_its_text_and_growth_predicts_it() {
         id: text.clone(),
         pid: 0,
         exit_code: 1,
+        details: None,
     });
 
     let mut f = Fixture::new().in_cluster(5, false);

@@ -12,6 +12,7 @@ mod features;
 pub(crate) mod network;
 mod node;
 mod notify;
+mod order;
 mod provider;
 mod reboot;
 pub(crate) mod route;

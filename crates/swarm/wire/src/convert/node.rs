@@ -6,7 +6,7 @@ use super::rules::{OmitDefault, Required, Rule, TextOrEmpty};
 use crate::DecodeError;
 use crate::pb::objects as pb;
 use model::device::DeviceAlias;
-use model::node::{Away, DrainConfig, ManagerStatus};
+use model::node::{Away, ManagerStatus};
 use model::task::{Platform, Resources};
 use model::{Node, NodeDescription, NodeSpec, NodeStatus};
 
@@ -20,7 +20,6 @@ messages! {
         certificate, manager, copies: OmitDefault,
     }
     NodeSpec = pb::NodeSpec { name, labels, role, availability, drain }
-    DrainConfig = pb::DrainConfig { parallelism, order }
     DeviceAlias = pb::DeviceAlias { kind, name, devices }
     NodeStatus = pb::NodeStatus { state, message, addr, since, away, absence_limit, presence_port }
     ManagerStatus = pb::ManagerStatus { raft_id, addr }

@@ -8,7 +8,7 @@ use crate::pb::objects as pb;
 use model::canary::Canary;
 use model::dependency::{Dependency, Hold};
 use model::service::{
-    EndpointSpec, HostWait, JobStatus, Mode, RegistryAuth, Revision, RevisionCause, UpdateConfig,
+    EndpointSpec, HostWait, JobStatus, Mode, RegistryAuth, Revision, RevisionCause,
 };
 use model::{Service, ServiceSpec, Timestamp, UpdateStatus};
 use std::sync::Arc;
@@ -29,9 +29,6 @@ macro_rules! service_spec {
 model::service_settings!(service_spec);
 
 messages! {
-    UpdateConfig = pb::UpdateConfig {
-        parallelism, delay: Required("the delay of an update"), failure_action, monitor, max_failure_ratio, order,
-    }
     EndpointSpec = pb::EndpointSpec { mode, ports }
     UpdateStatus = pb::UpdateStatus {
         state, started_at, completed_at, message, total_slots, failures, replaced_at, progressed_at,

@@ -6,8 +6,8 @@ use crate::DecodeError;
 use crate::pb::objects as pb;
 use model::image::ImagePin;
 use model::task::{
-    ContainerStatus, GenericResource, GenericValue, Limits, NetworkAttachment, Placement,
-    ResourceRequirements, RestartPolicy, Swap,
+    ContainerDetails, ContainerStatus, GenericResource, GenericValue, Limits, NetworkAttachment,
+    Placement, ResourceRequirements, RestartPolicy, Swap,
 };
 use model::{SlotKey, TaskSpec, TaskStatus};
 
@@ -25,7 +25,8 @@ messages! {
     }
     Placement = pb::Placement { constraints, preferences, max_replicas, platforms }
     TaskStatus = pb::TaskStatus { state, timestamp, applied_at, message, error, container, unready }
-    ContainerStatus = pb::ContainerStatus { id, pid, exit_code }
+    ContainerStatus = pb::ContainerStatus { id, pid, exit_code, details }
+    ContainerDetails = pb::ContainerDetails { ports, probe_interval, has_writable_volume }
 }
 
 wrappers! {

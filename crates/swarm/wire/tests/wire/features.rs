@@ -86,6 +86,8 @@ fn evidence(feature: Feature) -> &'static str {
         Relocations => "Change.explain_failover ",
         SpareCopies => "MoveLeftover.spare ",
         StartTimes => "Task.start_time ",
+        UnsetOrders => "UpdateConfig.is_order_unset ",
+        ContainerDetails => "ContainerStatus.details ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
 }
@@ -122,6 +124,7 @@ fn each_release_announces_its_features_in_the_fields_that_it_has() {
         (Release::V0_5.features(), [true; 4], of_0_5),
         (Release::V0_6.features(), [true; 4], of_0_5 | 1 << 58),
         (Release::V0_7.features(), [true; 4], of_0_5 | 2 << 58),
+        (Release::V0_8.features(), [true; 4], of_0_5 | 3 << 58),
         (unknown, [true; 4], of_0_5 | 63 << 58),
     ] {
         let description = NodeDescription {

@@ -74,6 +74,7 @@ pub(super) fn running(id: &str) -> ContainerStatus {
         id: format!("c-{id}"),
         pid: 7,
         exit_code: 0,
+        details: None,
     }
 }
 

@@ -13,7 +13,7 @@ fn site(name: &str, image: &str) -> ServiceSpec {
 /// A service that updates without a gap.
 fn smooth(name: &str, image: &str) -> ServiceSpec {
     let mut spec = app(name, image);
-    spec.update.get_or_insert_default().order = UpdateOrder::StartFirst;
+    spec.update.get_or_insert_default().order = Some(UpdateOrder::StartFirst);
     spec.rollback.clone_from(&spec.update);
     spec
 }

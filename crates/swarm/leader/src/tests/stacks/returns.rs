@@ -156,7 +156,7 @@ fn a_deploy_with_a_wrong_port_returns_to_the_tasks_that_still_serve() {
     let mut h = start_current();
     let web = |route| {
         let mut spec = routing(app("web", "v1"), route);
-        spec.update.get_or_insert_default().order = model::service::UpdateOrder::StartFirst;
+        spec.update.get_or_insert_default().order = Some(model::service::UpdateOrder::StartFirst);
         spec
     };
     deploy(&mut h, &[web("http://shop.test,port=8000")], &[]);

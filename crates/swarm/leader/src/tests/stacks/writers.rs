@@ -433,7 +433,7 @@ fn a_split_is_undone_and_repeated_beside_a_shared_volume_and_with_start_first() 
     };
     let starting_first = ServiceSpec {
         update: Some(model::service::UpdateConfig {
-            order: model::service::UpdateOrder::StartFirst,
+            order: Some(model::service::UpdateOrder::StartFirst),
             ..app("db", "pg").update_config()
         }),
         ..saved("db", "pg")

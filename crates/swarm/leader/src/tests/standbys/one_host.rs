@@ -237,7 +237,7 @@ fn a_start_first_update_on_a_hosts_port_runs_elsewhere_and_returns() {
     let mut s = Swarm::for_stacks();
     let mut proxy = member("proxy", "");
     proxy.update = Some(UpdateConfig {
-        order: UpdateOrder::StartFirst,
+        order: Some(UpdateOrder::StartFirst),
         ..proxy.update_config()
     });
     proxy.endpoint = Some(EndpointSpec {

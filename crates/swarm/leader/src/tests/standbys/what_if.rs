@@ -279,7 +279,7 @@ fn a_new_canary_that_replaces_the_last_task_stops_its_service() {
         });
         web.update_canary = 1;
         web.update = Some(UpdateConfig {
-            order,
+            order: Some(order),
             ..web.update_config()
         });
         let id = s.h.start(web.clone());

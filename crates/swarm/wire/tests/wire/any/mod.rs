@@ -233,8 +233,11 @@ fn update_config() -> BoxedStrategy<UpdateConfig> {
         )
         .boxed()
 }
-pub fn order() -> impl Strategy<Value = UpdateOrder> {
-    prop_oneof![Just(UpdateOrder::StopFirst), Just(UpdateOrder::StartFirst)]
+pub fn order() -> impl Strategy<Value = Option<UpdateOrder>> {
+    of(prop_oneof![
+        Just(UpdateOrder::StopFirst),
+        Just(UpdateOrder::StartFirst)
+    ])
 }
 fn endpoint() -> impl Strategy<Value = EndpointSpec> {
     let mode = prop_oneof![Just(EndpointMode::Vip), Just(EndpointMode::DnsRr)];
@@ -437,8 +440,21 @@ pub fn desired() -> impl Strategy<Value = DesiredState> {
     ]
 }
 pub fn task_status() -> BoxedStrategy<TaskStatus> {
-    let container = (text(), any::<i64>(), any::<i64>())
-        .prop_map(|(id, pid, exit_code)| ContainerStatus { id, pid, exit_code });
+    let details = (vec(any::<u16>(), 0..3), of(duration()), any::<bool>()).prop_map(
+        |(ports, probe_interval, has_writable_volume)| model::task::ContainerDetails {
+            ports,
+            probe_interval,
+            has_writable_volume,
+        },
+    );
+    let container = (text(), any::<i64>(), any::<i64>(), of(details)).prop_map(
+        |(id, pid, exit_code, details)| ContainerStatus {
+            id,
+            pid,
+            exit_code,
+            details,
+        },
+    );
     (
         proptest::sample::select(&TaskState::ALL),
         time(),
