@@ -88,7 +88,7 @@ fn defaults_are_inserted_on_request() {
     let at = |path: &str| shown.pointer(path).cloned().unwrap_or_default();
     assert_eq!(at("/Mode/Replicated/Replicas"), 1);
     assert_eq!(at("/UpdateConfig/Monitor"), 5_000_000_000_u64);
-    assert_eq!(at("/RollbackConfig/Order"), "stop-first");
+    assert_eq!(at("/RollbackConfig/Order"), "");
     assert_eq!(at("/TaskTemplate/RestartPolicy/Condition"), "any");
     assert_eq!(at("/TaskTemplate/RestartPolicy/Delay"), 5_000_000_000_u64);
     assert_eq!(

@@ -5,6 +5,7 @@ pub(crate) mod forward;
 mod kept_files;
 mod leading;
 mod older;
+mod orders;
 mod problems;
 mod query;
 pub(crate) mod routes;
@@ -99,7 +100,14 @@ impl LocalControl {
             request.write = Box::pin(self.with_kept_files(&request.actor, request.write)).await?;
         }
         self.ask_hosts_about(&request.write).await;
+        request.write = orders::in_format(request.write, self.format());
         self.driver.write(request).await
+    }
+
+    /// The log format that all managers read.
+    fn format(&self) -> u32 {
+        let common_format = *self.raft.common_format().borrow();
+        self.machine.view().format().max(common_format)
     }
 
     /// Adds the files that a new archive asks for. The rights come first, so that no refusal tells of another stack.
@@ -172,7 +180,8 @@ impl LocalControl {
             return Box::pin(self.what_if(node.clone())).await;
         }
         if let Query::WorseAfter(actor, write) = query {
-            return Box::pin(self.worse_after(actor, write)).await;
+            let write = orders::in_format(Write::clone(write), self.format());
+            return Box::pin(self.worse_after(actor, &write)).await;
         }
         if let Query::Usage = query {
             return Ok(self.list_usage());
@@ -184,9 +193,7 @@ impl LocalControl {
             return Ok(self.count(ids).await);
         }
         if let Query::Images(only) = query {
-            let common_format = *self.raft.common_format().borrow();
-            let format = self.machine.view().format().max(common_format);
-            if !Feature::Pins.is_in(format) {
+            if !Feature::Pins.is_in(self.format()) {
                 return Err(older::unknown(Feature::Pins.name()));
             }
             return Ok(Found {
@@ -268,8 +275,8 @@ impl LocalControl {
 
     /// Runs the loops on a copy of the state.
     async fn plan(&self, actor: &Actor, write: Write) -> Result<Found, ControlError> {
-        let common_format = *self.raft.common_format().borrow();
-        let format = self.machine.view().format().max(common_format);
+        let format = self.format();
+        let write = orders::in_format(write, format);
         older::is_known(self, &write, format)?;
         let (here, limits, grant) = (self.clone(), self.driver.limits(), actor.grant.clone());
         let predict = move |state| {
@@ -367,8 +374,11 @@ async fn forward_alone(
     leader: Channel,
     request: &WriteRequest,
 ) -> Result<Written, Failed> {
-    older::admit(here, &leader, &request.write).await?;
-    let mut message = tonic::Request::new(request.into());
+    let request = WriteRequest {
+        write: older::admit(here, &leader, &request.write).await?,
+        ..request.clone()
+    };
+    let mut message = tonic::Request::new((&request).into());
     message.set_timeout(ATTEMPT_TIMEOUT);
     let reply = forward::control(leader).write(message).await;
     let reply = reply.map_err(|status| forward::classify_status(&status))?;

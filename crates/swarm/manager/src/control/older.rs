@@ -1,6 +1,6 @@
 //! Compatibility with an older leader, which would ignore unknown fields of a request and report success.
 
-use super::{ATTEMPT_TIMEOUT, Failed, LocalControl, forward, query};
+use super::{ATTEMPT_TIMEOUT, Failed, LocalControl, forward, orders, query};
 use crate::clock::wall;
 use model::Feature;
 use model::control::{ControlError, Found, Query, Write};
@@ -10,13 +10,16 @@ use tonic::transport::Channel;
 use wire::log::formats;
 use wire::pb::control::FormatRequest;
 
-/// Refuses a write that the leader would not fully understand.
+/// The write as the leader can store it. Refuses one that the leader would not fully understand.
 pub(super) async fn admit(
     here: &LocalControl,
     leader: &Channel,
     write: &Write,
-) -> Result<(), Failed> {
-    is_known(here, write, reads(here, leader).await?).map_err(Failed::Final)
+) -> Result<Write, Failed> {
+    let format = reads(here, leader).await?;
+    let write = orders::in_format(write.clone(), format);
+    is_known(here, &write, format).map_err(Failed::Final)?;
+    Ok(write)
 }
 
 /// Refuses a write that `format` cannot represent.
@@ -55,7 +58,8 @@ pub(super) async fn answer(
     query: &Query,
 ) -> Result<Option<Found>, Failed> {
     match query {
-        Query::Plan(_, write) => admit(here, leader, write).await.map(|()| None),
+        // An older leader reads an unset order as stop-first, so the query can be sent as it is.
+        Query::Plan(_, write) => admit(here, leader, write).await.map(|_| None),
         Query::TestReceiver(_) if !Feature::Notifications.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::Notifications.name())))
         }
