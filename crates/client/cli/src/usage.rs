@@ -232,8 +232,8 @@ mod tests {
             err.to_string()
         };
         let (create, update) = (help("create"), help("update"));
-        assert!(create.contains("(default stop-first)") && create.contains("(default 10s)"));
-        assert!(!update.contains("(default stop-first)") && !update.contains("(default 10s)"));
+        assert!(create.contains("(default pause)") && create.contains("(default 10s)"));
+        assert!(!update.contains("(default pause)") && !update.contains("(default 10s)"));
         assert!(update.contains("(default: equal to"));
         let image = create.find("<IMAGE>...").unwrap();
         assert!(image < create.find("Options:").unwrap(), "{create}");

@@ -27,6 +27,25 @@ fn difference(old: &Value, new: &Value) -> Value {
     Value::Object(gone.chain(changed).collect())
 }
 
+/// Docker's client fills in the order and the monitor of a new section. Ours leaves them to the swarm.
+fn without_defaults(line: &str, mut body: Value) -> Value {
+    for (key, flag) in [
+        ("UpdateConfig", "--update"),
+        ("RollbackConfig", "--rollback"),
+    ] {
+        let Some(config) = body.get_mut(key).and_then(Value::as_object_mut) else {
+            continue;
+        };
+        if !line.contains(&format!("{flag}-monitor")) {
+            config.remove("Monitor");
+        }
+        if !line.contains(&format!("{flag}-order")) && config.contains_key("Order") {
+            config["Order"] = "".into();
+        }
+    }
+    body
+}
+
 #[test]
 fn service_request_bodies_match_docker() {
     let mut lines = CAPTURES.lines().filter_map(|line| line.split_once('\t'));
@@ -61,7 +80,7 @@ fn service_request_bodies_match_docker() {
         if line.starts_with("service update") {
             body = difference(&parsed(service)["Spec"], &body);
         }
-        assert_eq!(body, parsed(expected), "{line}");
+        assert_eq!(body, without_defaults(line, parsed(expected)), "{line}");
         compared += 1;
     }
     assert!(compared > 120, "{compared}");

@@ -37,7 +37,7 @@ pub(super) struct UpdateFlags {
     /// Delay between task updates (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub update_delay: Option<i64>,
-    /// Duration after each task update to monitor for failure (default 5s)
+    /// Duration after each task update to monitor for failure; with 0s, the swarm chooses (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub update_monitor: Option<i64>,
     /// Action on update failure (default pause)
@@ -46,8 +46,8 @@ pub(super) struct UpdateFlags {
     /// Fraction of tasks that may fail during an update, from 0 to 1 (default 0)
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     pub update_max_failure_ratio: Option<f32>,
-    /// Update order (default stop-first)
-    #[arg(long, value_name = "ORDER", value_parser = ["start-first", "stop-first"])]
+    /// Update order: start-first, stop-first, or '' to let the swarm choose (default '')
+    #[arg(long, value_name = "ORDER", value_parser = ["start-first", "stop-first", ""], hide_possible_values = true)]
     pub update_order: Option<String>,
     /// Maximum number of tasks rolled back simultaneously, 0 for all (default 1)
     #[arg(long, value_name = "N", value_parser = unsigned)]
@@ -64,8 +64,8 @@ pub(super) struct UpdateFlags {
     /// Fraction of tasks that may fail during a rollback, from 0 to 1 (default 0)
     #[arg(long, value_name = "RATIO", value_parser = ratio)]
     pub rollback_max_failure_ratio: Option<f32>,
-    /// Rollback order (default stop-first)
-    #[arg(long, value_name = "ORDER", value_parser = ["start-first", "stop-first"])]
+    /// Rollback order: start-first, stop-first, or '' for that of updates (default '')
+    #[arg(long, value_name = "ORDER", value_parser = ["start-first", "stop-first", ""], hide_possible_values = true)]
     pub rollback_order: Option<String>,
 }
 

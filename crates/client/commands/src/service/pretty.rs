@@ -134,7 +134,12 @@ fn update_config(sheet: &mut Sheet, what: &str, config: &UpdateConfig) {
     sheet.field(" Monitoring Period: ", some(config.monitor));
     sheet.line(format!(" Max failure ratio: {}", config.max_failure_ratio));
     let heading = format!(" {what} order:");
-    sheet.line(format!("{heading:<20}{}", config.order));
+    let order = match (config.order.as_str(), what) {
+        ("", "Update") => "chosen by the swarm",
+        ("", _) => "as for updates",
+        (order, _) => order,
+    };
+    sheet.line(format!("{heading:<20}{order}"));
 }
 
 fn container_spec(sheet: &mut Sheet, container: &ContainerSpec) {

@@ -10,9 +10,8 @@ use client::{BoxedFuture, Error, Result};
 use console::reference::Reference;
 use console::session::{Session, object};
 
-/// Swarm mode's defaults in nanoseconds. A client sends all defaults of a section if it changes one value.
+/// Swarm mode's default in nanoseconds. A client sends all defaults of a section if it changes one value.
 const RESTART_DELAY: i64 = 5_000_000_000;
-const MONITOR: i64 = 5_000_000_000;
 
 pub(super) fn default_restart_policy() -> RestartPolicy {
     RestartPolicy {
@@ -23,14 +22,12 @@ pub(super) fn default_restart_policy() -> RestartPolicy {
     }
 }
 
+/// The order and the monitor stay unset, so that the swarm chooses them.
 pub(super) fn default_update_config() -> UpdateConfig {
     UpdateConfig {
         parallelism: 1,
-        delay: 0,
         failure_action: "pause".to_owned(),
-        monitor: MONITOR,
-        max_failure_ratio: 0.0,
-        order: "stop-first".to_owned(),
+        ..UpdateConfig::default()
     }
 }
 

@@ -96,6 +96,25 @@ fn updated(before: &ServiceSpec, line: &str) -> ServiceSpec {
 }
 
 #[test]
+fn an_order_and_a_monitor_stay_unset_until_they_are_given() {
+    let mut spec = created("a");
+    for (flags, order, monitor) in [
+        ("--update-parallelism 2", "", 0),
+        (
+            "--update-order stop-first --update-monitor 1ns",
+            "stop-first",
+            1,
+        ),
+        ("--update-parallelism 3", "stop-first", 1),
+        ("--update-order= --update-monitor 0s", "", 0),
+    ] {
+        spec = updated(&spec, &format!("{flags} web"));
+        let config = spec.update_config.as_ref().unwrap();
+        assert_eq!((config.order.as_str(), config.monitor), (order, monitor));
+    }
+}
+
+#[test]
 fn create_sends_what_docker_sends() {
     check(
         "--name web -p 8080:80 --replicas 2 -d nginx",
@@ -103,7 +122,7 @@ fn create_sends_what_docker_sends() {
     );
     check(
         "--env A=1 --mount source=v,target=/v --stop-grace-period 30s --health-cmd true --host h:1.2.3.4 --cap-add net_admin --ulimit nofile=10:20 --limit-cpu .5 --reserve-memory 64M --restart-condition on-failure --update-parallelism 2 a sh -c x",
-        r#"{"Labels":{},"TaskTemplate":{"ContainerSpec":{"Image":"a","Args":["sh","-c","x"],"Env":["A=1"],"Init":false,"Mounts":[{"Type":"volume","Source":"v","Target":"/v"}],"StopGracePeriod":30000000000,"Healthcheck":{"Test":["CMD-SHELL","true"]},"Hosts":["1.2.3.4 h"],"DNSConfig":{},"CapabilityAdd":["CAP_NET_ADMIN"],"Ulimits":[{"Name":"nofile","Hard":20,"Soft":10}]},"Resources":{"Limits":{"NanoCPUs":500000000},"Reservations":{"MemoryBytes":67108864}},"RestartPolicy":{"Condition":"on-failure","Delay":5000000000,"MaxAttempts":0},"Placement":{},"ForceUpdate":0},"Mode":{"Replicated":{}},"UpdateConfig":{"Parallelism":2,"FailureAction":"pause","Monitor":5000000000,"MaxFailureRatio":0,"Order":"stop-first"},"EndpointSpec":{"Mode":"vip"}}"#,
+        r#"{"Labels":{},"TaskTemplate":{"ContainerSpec":{"Image":"a","Args":["sh","-c","x"],"Env":["A=1"],"Init":false,"Mounts":[{"Type":"volume","Source":"v","Target":"/v"}],"StopGracePeriod":30000000000,"Healthcheck":{"Test":["CMD-SHELL","true"]},"Hosts":["1.2.3.4 h"],"DNSConfig":{},"CapabilityAdd":["CAP_NET_ADMIN"],"Ulimits":[{"Name":"nofile","Hard":20,"Soft":10}]},"Resources":{"Limits":{"NanoCPUs":500000000},"Reservations":{"MemoryBytes":67108864}},"RestartPolicy":{"Condition":"on-failure","Delay":5000000000,"MaxAttempts":0},"Placement":{},"ForceUpdate":0},"Mode":{"Replicated":{}},"UpdateConfig":{"Parallelism":2,"FailureAction":"pause","MaxFailureRatio":0,"Order":""},"EndpointSpec":{"Mode":"vip"}}"#,
     );
     let job = created("--mode replicated-job --replicas 4 --max-concurrent 2 a");
     assert_eq!(
@@ -246,7 +265,7 @@ fn update_changes_only_the_given_flags() {
     let config = after.update_config.unwrap();
     assert_eq!(
         (config.parallelism, config.order.as_str(), config.monitor),
-        (0, "start-first", 5_000_000_000)
+        (0, "start-first", 0)
     );
     assert_eq!(
         after.task_template.restart_policy.unwrap().delay,

@@ -107,7 +107,7 @@ fn update(config: UpdateConfig) -> api::UpdateConfig {
         failure_action: or(&failure_action, "pause"),
         monitor,
         max_failure_ratio: max_failure_ratio as f32,
-        order: or(&order, "stop-first"),
+        order,
     }
 }
 
