@@ -293,6 +293,8 @@ pub fn differences(before: &Value, now: &Value, path: &str) -> Vec<String> {
                 .collect()
         }
         _ if before == now => Vec::new(),
+        // Releases up to 0.7.0 showed the values of variables in a difference. The specs that have them are compared too.
+        _ if path.contains("/Diff/") && !path.ends_with("/Path") => Vec::new(),
         _ => vec![format!("{path}: {before} became {now}")],
     }
 }

@@ -81,7 +81,7 @@ pub(crate) fn moves(plan: &WritePlan) -> Vec<json::Move> {
     moved.collect()
 }
 
-/// The fields in which two specs differ, each with its full path. Lists are compared as a whole.
+/// The fields in which two specs differ, each with its full path. Lists are compared as a whole, and private values are hidden.
 pub(crate) fn differences<T: Serialize>(old: Option<&T>, new: &T) -> Vec<json::Difference> {
     let value = |spec: &T| serde_json::to_value(spec).expect("types of api-types are JSON");
     let mut found = Vec::new();
@@ -99,11 +99,7 @@ fn compare(path: &str, old: &Value, new: &Value, found: &mut Vec<json::Differenc
     let is_mixed = (olds.is_none() && !old.is_null() && !old.is_object())
         || (news.is_none() && !new.is_null() && !new.is_object());
     if is_mixed || (olds.is_none() && news.is_none()) {
-        found.push(json::Difference {
-            path: path.to_owned(),
-            old: old.clone(),
-            new: new.clone(),
-        });
+        found.push(json::Difference::of(path, old.clone(), new.clone()));
         return;
     }
     let (olds, news) = (olds.unwrap_or_default(), news.unwrap_or_default());
@@ -123,6 +119,34 @@ fn compare(path: &str, old: &Value, new: &Value, found: &mut Vec<json::Differenc
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn differences_show_no_value_that_may_come_from_a_variable() {
+        let spec = |key: &str| {
+            let volume = json!({"DriverConfig": {"Options": {"o": key}}});
+            json!({"TaskTemplate": {
+                "ContainerSpec": {
+                    "Env": ["SAME=sk_live", format!("KEY={key}")],
+                    "Command": [key],
+                    "Args": [key],
+                    "Healthcheck": {"Test": [key]},
+                    "Mounts": [{"Target": "/d", "VolumeOptions": volume}],
+                },
+                "LogDriver": {"Options": {"token": key}},
+            }})
+        };
+        let (old, new) = (spec("sk_live_OLD"), spec("sk_live_NEW"));
+        for (old, names) in [
+            (Some(&old), json!(["KEY=..."])),
+            (None, json!(["SAME=...", "KEY=..."])),
+        ] {
+            let found = differences(old, &new);
+            assert_eq!(found.len(), 6, "{found:?}");
+            assert!(!format!("{found:?}").contains("sk_live"), "{found:?}");
+            let variables = found.iter().find(|it| it.has_variables()).expect("Env");
+            assert_eq!(variables.new, names);
+        }
+    }
 
     #[test]
     fn differences_name_the_field() {

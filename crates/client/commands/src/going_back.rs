@@ -66,7 +66,9 @@ pub fn warnings(switches: &[String]) -> String {
 pub fn described(difference: &Difference) -> String {
     let short = |own: &Value, other: &Value| match own {
         Value::Array(items) => {
-            let is_own = |item: &&Value| other.as_array().is_none_or(|it| !it.contains(item));
+            let is_own = |item: &&Value| {
+                difference.has_variables() || other.as_array().is_none_or(|it| !it.contains(item))
+            };
             let items = Vec::from_iter(items.iter().filter(is_own).map(name));
             if items.is_empty() {
                 Value::Null
@@ -86,6 +88,7 @@ pub fn described(difference: &Difference) -> String {
     match (was, is) {
         (Value::Null, _) => format!("+ {path}: {is}"),
         (_, Value::Null) => format!("- {path}: {was}"),
+        _ if was == is => format!("~ {path}: {is} (the hidden value changes)"),
         _ => format!("~ {path}: {was} -> {is}"),
     }
 }
@@ -126,6 +129,23 @@ mod tests {
         assert_eq!(
             line(json!(["a"]), json!(["a", long])),
             format!(r#"+ P: ["{long}"]"#)
+        );
+    }
+
+    #[test]
+    fn a_changed_variable_is_named_without_its_value() {
+        let line = |old, new| described(&Difference::of("C.Env", old, new));
+        assert_eq!(
+            line(json!(["A=1", "KEY=old"]), json!(["A=1", "KEY=new"])),
+            r#"~ C.Env: ["KEY=..."] (the hidden value changes)"#
+        );
+        assert_eq!(
+            line(json!(["KEY=old"]), json!(["KEY=new", "B=1"])),
+            r#"~ C.Env: ["KEY=..."] -> ["KEY=...","B=..."]"#
+        );
+        assert_eq!(
+            line(json!(["A=1", "B=1"]), json!(["A=1"])),
+            r#"- C.Env: ["B=..."]"#
         );
     }
 

@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod decode;
+mod difference;
 mod macros;
 mod reason;
 mod zero;

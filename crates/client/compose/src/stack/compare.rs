@@ -34,16 +34,9 @@ pub(super) fn align(old: &ServiceSpec, new: &mut ServiceSpec) -> Vec<Difference>
     let difference = |path: &String| {
         let [old, new] = [&was, &is].map(|all| all.get(path).cloned().unwrap_or_default());
         // Of these sets, only the members that differ are of interest.
-        let is_set = [
-            ".Env",
-            ".Mounts",
-            ".Secrets",
-            ".Configs",
-            ".Networks",
-            ".Ports",
-        ]
-        .iter()
-        .any(|it| path.ends_with(it));
+        let is_set = [".Mounts", ".Secrets", ".Configs", ".Networks", ".Ports"]
+            .iter()
+            .any(|it| path.ends_with(it));
         let without = |one: &Value, other: &Value| match (one, other) {
             (Value::Array(one), Value::Array(other)) if is_set => one
                 .iter()
@@ -52,42 +45,23 @@ pub(super) fn align(old: &ServiceSpec, new: &mut ServiceSpec) -> Vec<Difference>
                 .collect(),
             _ => one.clone(),
         };
-        Difference {
-            path: path.clone(),
-            old: redacted(path, without(&old, &new)),
-            new: redacted(path, without(&new, &old)),
-        }
+        Difference::of(path, without(&old, &new), without(&new, &old))
     };
-    paths.into_iter().map(difference).collect()
+    let differences = Vec::from_iter(paths.into_iter().map(difference));
+    // Docker, and a swarm with a manager of 0.7.0, store stop-first for an unset order. That alone needs no update.
+    if differences.iter().all(unsets_stop_first) {
+        new.update_config.clone_from(&old.update_config);
+        new.rollback_config.clone_from(&old.rollback_config);
+        return Vec::new();
+    }
+    differences
 }
 
-/// Redacts values that may contain a password from `.env`, because plans end up in pipeline logs.
-fn redacted(path: &str, value: Value) -> Value {
-    let is_private = [
-        ".Command",
-        ".Args",
-        ".Healthcheck.Test",
-        ".LogDriver.Options",
-        ".DriverConfig.Options",
-    ]
-    .iter()
-    .any(|it| path.contains(it));
-    match value {
-        Value::Null => Value::Null,
-        _ if is_private => json!("..."),
-        Value::String(text) if path.ends_with(".Env") => {
-            json!(format!(
-                "{}=...",
-                text.split('=').next().unwrap_or_default()
-            ))
-        }
-        Value::Array(items) => items.into_iter().map(|it| redacted(path, it)).collect(),
-        Value::Object(fields) => fields
-            .into_iter()
-            .map(|(key, it)| (key.clone(), redacted(&format!("{path}.{key}"), it)))
-            .collect(),
-        other => other,
-    }
+fn unsets_stop_first(difference: &Difference) -> bool {
+    let Difference { path, old, new } = difference;
+    matches!(path.as_str(), "UpdateConfig.Order" | "RollbackConfig.Order")
+        && old == "stop-first"
+        && new == ""
 }
 
 fn leaves(path: &str, value: Value, all: &mut BTreeMap<String, Value>) {

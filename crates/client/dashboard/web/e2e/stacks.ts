@@ -27,7 +27,7 @@ export async function releases() {
   await go(page, "stacks/shop/history");
   await shows(revision(1), /Succeeded.*Deploy by ci/);
   await deploy("second");
-  await shows(revision(2), /Awaiting promotion.*RELEASE=first.*RELEASE=second/);
+  await shows(revision(2), /Awaiting promotion.*RELEASE=\.\.\..*RELEASE=\.\.\./);
   await act(page, {
     button: "Promote all",
     dryRun: /1 to replace.*shop_front/,
@@ -47,7 +47,7 @@ export async function releases() {
   await inspect(page, "stack with two versions");
   await act(page, {
     button: "Roll back",
-    dryRun: /volumes.*migration.*shop_report.*RELEASE=bad.*RELEASE=second/is,
+    dryRun: /volumes.*migration.*shop_report.*RELEASE=\.\.\./is,
     isApplied: async () =>
       (await starling("service inspect shop_report --format {{.Spec.TaskTemplate.ContainerSpec.Env}}")).includes("second"),
   });

@@ -51,3 +51,11 @@ test("a list shows the items that changed, or all of them if only their order di
   assert.deepEqual(changedLines({ Path: "", Old: ["A=1", "B=1"], New: ["A=1", "B=2"] }), { removed: ["B=1"], added: ["B=2"] });
   assert.deepEqual(changedLines({ Path: "", Old: ["a", "b"], New: ["b", "a"] }), { removed: ["a", "b"], added: ["b", "a"] });
 });
+
+test("a difference names a variable, and shows no private value", () => {
+  const spec = (key: string, more: string[]) => ({ C: { Env: ["SAME=1", `KEY=${key}`, ...more], Args: [key] } });
+  assert.deepEqual(differences(spec("old", []), spec("new", ["B=1"])).map(changedLines), [
+    { removed: ["KEY=..."], added: ["KEY=...", "B=..."] },
+    { removed: ["..."], added: ["..."] },
+  ]);
+});

@@ -153,6 +153,7 @@ const draining = ({ id, name }: Host): Action => ({
     <>
       <Field label="Order">
         <select name="order">
+          <option value="">As each service is updated</option>
           <option value="stop-first">Stop a task, then start its replacement</option>
           <option value="start-first">Start the replacement first</option>
         </select>
@@ -164,7 +165,7 @@ const draining = ({ id, name }: Host): Action => ({
   ),
   preview(field) {
     const drain = { Order: field("order"), Parallelism: Number(field("parallelism")) };
-    return setAvailability(id, "drain", drain.Order === "stop-first" && drain.Parallelism === 0 ? null : drain);
+    return setAvailability(id, "drain", drain.Order === "" && drain.Parallelism === 0 ? null : drain);
   },
 });
 
