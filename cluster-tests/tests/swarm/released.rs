@@ -14,9 +14,6 @@ use cluster_tests::hosts::web::{Browser, route_ca};
 use cluster_tests::hosts::{Cluster, Host, Story, eventually};
 use test_support::DEADLINE;
 
-/// The MD5 of the file `table` in the protected stack that was used by hand.
-const TABLE_SUM: &str = "98131f9a0f1c30a240f1a0a2f90388f1";
-
 #[test]
 fn the_data_root_of_0_1_0_opens_whole() -> Result<()> {
     open_recorded("0.1.0")
@@ -72,10 +69,37 @@ fn the_used_data_root_of_0_5_0_opens_whole_and_its_provider_site_and_backups_wor
 #[test]
 fn the_used_data_root_of_0_6_0_opens_whole_and_its_protected_stack_works() -> Result<()> {
     let cluster = open_used("0.6.0")?;
+    its_protected_stack_works(&cluster, "0.6.0", "98131f9a0f1c30a240f1a0a2f90388f1")?;
+    cluster.take_down()
+}
+
+#[test]
+fn the_used_data_root_of_0_7_0_opens_whole_and_its_record_and_its_restore_count() -> Result<()> {
+    let cluster = open_used("0.7.0")?;
+    let host = cluster.host("m1");
+    let has = |command: &str, text: &str| {
+        let script = format!("starling service exec kept_app {command}");
+        eventually(text, DEADLINE, || says(host, &script, text))
+    };
+    has("cat /d/row", "earlier")?;
+    has("sh -c 'echo $TOKEN'", "t0ken")?;
+    let file = used_file("0.7.0", "kept.yaml");
+    let deploy =
+        format!("starling stack deploy --dry-run --resolve-image never -c {file} kept 2>&1");
+    says(host, &format!("! {deploy}"), "TOKEN")?;
+    sh(host, &format!("TOKEN=t0ken {deploy}"))?;
+    sh(host, "starling stack restore --undo kept")?;
+    has("cat /d/row", "later")?;
+    its_protected_stack_works(&cluster, "0.7.0", "bb8deb5c0e41264876ace71ee022e6a2")?;
+    cluster.take_down()
+}
+
+/// `table_sum` is the MD5 of the file `table` in its volume.
+fn its_protected_stack_works(cluster: &Cluster, version: &str, table_sum: &str) -> Result<()> {
     let host = cluster.host("m1");
     let has_its_files = || {
         let script = "starling service exec safe_app sh -c 'find /etc/app /etc/app.ini /d/row -type f | xargs cat; md5sum /d/table' | sort -u";
-        let files = format!("{TABLE_SUM}  /d/table\none\nrow\ntwo");
+        let files = format!("{table_sum}  /d/table\none\nrow\ntwo");
         eventually("the task has its files", DEADLINE, || {
             says(host, script, &files)
         })
@@ -87,15 +111,14 @@ fn the_used_data_root_of_0_6_0_opens_whole_and_its_protected_stack_works() -> Re
     )?;
     has_its_files()?;
     says(host, "starling provider ls", "cloud")?;
-    its_site_and_backups_work(&cluster, "0.6.0")?;
+    its_site_and_backups_work(cluster, version)?;
     says(
         host,
         "starling volume backup cat safe_dir.data table | md5sum",
-        TABLE_SUM,
+        table_sum,
     )?;
-    its_other_files_work(host, "0.6.0")?;
-    has_its_files()?;
-    cluster.take_down()
+    its_other_files_work(host, version)?;
+    has_its_files()
 }
 
 /// Only the standbys' host starts, so the data can only come from the copies that the release has written.

@@ -54,8 +54,13 @@ fn from_0_5_0() -> Result<()> {
 }
 
 #[test]
-fn from_0_6_0_and_later() -> Result<()> {
-    for version in &stored::releases()[5..] {
+fn from_0_6_0() -> Result<()> {
+    no_write_is_lost_and_no_container_restarts("0.6.0")
+}
+
+#[test]
+fn from_0_7_0_and_later() -> Result<()> {
+    for version in &stored::releases()[6..] {
         no_write_is_lost_and_no_container_restarts(version)?;
     }
     Ok(())

@@ -19,7 +19,7 @@ pub(super) fn reader(cluster: &Cluster) -> Result<Reader<'_>> {
     reader.placement = Placement::Fixed;
     let [a, b, c, _] = cluster.host("m1").address().octets();
     reader.stand_in("10.0.0.", format!("{a}.{b}.{c}."));
-    reader.stand_in("0.7.0", env!("CARGO_PKG_VERSION"));
+    reader.stand_in("0.8.0", env!("CARGO_PKG_VERSION"));
     Ok(reader)
 }
 

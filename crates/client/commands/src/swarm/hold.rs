@@ -17,8 +17,6 @@ Example:
 
 /// The kinds of problems that list held nodes.
 const KINDS: [&str; 2] = ["version-held", "hold-ineffective"];
-/// The major and minor number of the first version that knows the request.
-const FIRST_VERSION: [u32; 2] = [0, 7];
 /// How long the nodes get to report their new features.
 const REPORT_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(250);
@@ -28,9 +26,10 @@ async fn hold(session: &Session) -> Result<Option<Problem>> {
     Ok((list.problems.into_iter()).find(|it| KINDS.contains(&it.kind.as_str())))
 }
 
-fn can_end_hold(node: &Node) -> bool {
+/// The major and minor number of its version.
+fn release(node: &Node) -> Vec<u32> {
     let version = node.description.engine.engine_version.split('.');
-    Vec::from_iter(version.map_while(|it| it.parse::<u32>().ok()))[..] >= FIRST_VERSION[..]
+    version.map_while(|it| it.parse().ok()).take(2).collect()
 }
 
 pub(super) async fn end(session: &mut Session) -> Result<()> {
@@ -45,7 +44,8 @@ pub(super) async fn end(session: &mut Session) -> Result<()> {
             "node {host} is not ready, so the hold stays: wait for it, or remove it with 'starling node rm {host}'"
         )));
     }
-    if let Some(old) = nodes.iter().find(|it| !can_end_hold(it)) {
+    let newest = nodes.iter().map(release).max().unwrap_or_default();
+    if let Some(old) = nodes.iter().find(|it| release(it) < newest) {
         return Err(Error::Failed(format!(
             "node {} runs version {}, so the hold stays: upgrade it first",
             old.description.hostname, old.description.engine.engine_version

@@ -40,6 +40,15 @@ fn a_hold_is_a_note_and_refusals_name_it() {
 }
 
 #[test]
+fn a_node_is_held_at_the_release_whose_features_it_announces() {
+    for release in [Release::V0_6, Release::V0_7] {
+        let [_, notes] = said(&swarm_with(release, "0.8.0", release), HOUR);
+        let expected = format!("held at version {} by m1", release.version());
+        assert!(notes.contains(&expected), "{notes}");
+    }
+}
+
+#[test]
 fn a_hold_after_the_log_has_moved_on_is_a_problem() {
     let [problems, notes] = said(&swarm_with(Release::V0_7, "0.7.0", Release::V0_6), HOUR);
     assert!(
@@ -55,6 +64,7 @@ fn a_node_with_all_features_of_its_version_is_not_held() {
         ("0.6.0", Release::V0_6),
         ("0.6.3", Release::V0_6),
         ("0.7.0", Release::V0_7),
+        ("0.8.0", Release::V0_8),
         ("9.0.0", Release::CURRENT),
         // A leader of 0.3.0 stores no later features.
         ("0.7.0", Release::V0_3),
