@@ -42,7 +42,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def do_PUT(self):
-        files[self.parts()[0]] = body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if "Content-Length" not in self.headers:
+            self.answer("PUT", 411, b"<Code>MissingContentLength</Code>")
+            return
+        files[self.parts()[0]] = body = self.rfile.read(int(self.headers["Content-Length"]))
         counts["bytes up"] += len(body)
         self.answer("PUT", 200)
 

@@ -94,7 +94,7 @@ impl DestinationClient {
         Ok(BackupFile::among(files, "", retention::ENDING))
     }
 
-    /// Writes, reads, lists and deletes a small file, as a backup of the state will.
+    /// Writes, reads, lists and deletes a small file, as a backup of the state will. It also writes an empty one.
     ///
     /// # Errors
     /// If one of these fails.
@@ -115,12 +115,20 @@ impl DestinationClient {
         }
         let name = format!("{PROBE}{cluster}");
         self.put(&name, name.clone().into_bytes()).await?;
+        // Holds and records of restores are empty files, which a server or a proxy may treat differently.
+        let empty = format!("{name}-empty");
+        let takes_empty = async {
+            self.put(&empty, Vec::new()).await?;
+            self.delete(&empty).await
+        };
+        let takes_empty = takes_empty.await;
         let (read, listed) = (self.get(&name, name.len()).await, self.list(PROBE).await);
         let restores = match has_volumes {
             true => self.serves_restores(&name).await,
             false => Ok(true),
         };
         self.delete(&name).await?;
+        takes_empty?;
         match read? == name.as_bytes() && listed?.contains(&name) && restores? {
             true => Ok(()),
             false => Err(DestinationError(

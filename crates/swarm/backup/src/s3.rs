@@ -129,6 +129,8 @@ impl S3Folder {
         let bytes = bytes::Bytes::from(bytes);
         let request = || {
             let request = self.client.put(action.sign(SIGNATURE_VALIDITY));
+            // hyper omits the length of an empty body, and Amazon and Ceph then answer 411.
+            let request = request.header("content-length", bytes.len());
             request.header("content-md5", &md5).body(bytes.clone())
         };
         let sent = self.send("write", &key, request, MAX_MESSAGE_BYTES).await;

@@ -77,6 +77,17 @@ async fn a_write_has_a_signed_checksum() {
 }
 
 #[tokio::test]
+async fn a_write_states_its_length_once_also_for_an_empty_file() {
+    let (folder, seen) = served(&["200 OK\r\n\r\n"]).await;
+    for size in [0, 3] {
+        folder.put("one", vec![7; size]).await.unwrap();
+        let head = seen.try_recv().unwrap();
+        let lengths = head.lines().filter(|it| it.starts_with("content-length"));
+        assert_eq!(Vec::from_iter(lengths), [format!("content-length: {size}")]);
+    }
+}
+
+#[tokio::test]
 async fn only_failures_of_the_server_are_repeated_with_growing_pauses() {
     let busy = "503 Slow Down\r\n\r\n<Error><Code>SlowDown</Code></Error>";
     let (folder, seen) = served(&[busy, "500 Error\r\n\r\n", "200 OK\r\n\r\n"]).await;

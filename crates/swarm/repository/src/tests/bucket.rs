@@ -117,6 +117,10 @@ fn answer(head: &str, body: Vec<u8>, state: &mut State) -> (u16, Vec<u8>) {
         hook(&request, &mut state.files);
     }
     state.requests.push(request);
+    // As Amazon and Ceph do.
+    if head.starts_with("PUT") && !head.contains("content-length: ") {
+        return (411, b"<Code>MissingContentLength</Code>".into());
+    }
     if !head.starts_with("GET") {
         match &mut state.changes_left {
             Some(0) => return (403, Vec::new()),

@@ -101,6 +101,17 @@ async fn a_server_is_accepted_and_passes_a_check_only_if_it_can_restore() {
 }
 
 #[tokio::test]
+async fn a_new_destination_is_tried_with_an_empty_file() {
+    let bucket = Bucket::start();
+    let opened = backup::open_destination(bucket.1.clone(), "passphrase").await;
+    assert!(opened.is_ok());
+    let state = bucket.state();
+    let is_empty_file = |it: &String| it.starts_with("PUT ") && it.ends_with("-empty");
+    assert!(state.requests.iter().any(is_empty_file));
+    assert!(state.files.keys().all(|it| !it.contains("probe")));
+}
+
+#[tokio::test]
 async fn racing_creators_leave_a_valid_repository() {
     let it = Fixture::new();
     it.write("one", "content");
