@@ -6,21 +6,29 @@ use super::{assert_success, run};
 const NODE: &str = r#"{"ID":"n1","Version":{"Index":9},"Spec":{"Labels":{},"Role":"worker","Availability":"active"},"Description":{"Hostname":"w1"}}"#;
 
 #[test]
-fn a_drain_waits_until_the_tasks_are_gone() {
-    let mut polls = 0;
+fn a_drain_waits_until_the_tasks_run_elsewhere() {
+    // The first look precedes the drain.
+    let mut looks = 0;
     let daemon = start("drain", move |request| match request.path.as_str() {
         "/nodes/w1" => json(NODE),
         "/services/s1" => json(r#"{"ID":"s1","Spec":{"Name":"web"}}"#),
         r#"/tasks?filters={"node":{"n1":true}}"# => {
-            polls += 1;
-            let state = if polls < 3 { "running" } else { "shutdown" };
+            looks += 1;
+            let state = if looks < 3 { "running" } else { "shutdown" };
             json(&format!(
                 r#"[{{"ID":"t1","ServiceID":"s1","Slot":2,"NodeID":"n1","DesiredState":"running","Status":{{"State":"{state}"}}}}]"#
             ))
         }
-        path if path.starts_with("/tasks") => json(
-            r#"[{"ID":"t2","ServiceID":"s1","Slot":2,"DesiredState":"running","Status":{"State":"pending","Err":"no suitable node"}}]"#,
-        ),
+        path if path.starts_with("/tasks") => {
+            let status = match looks {
+                ..3 => r#"{"State":"pending","Err":"no suitable node"}"#,
+                3 => r#"{"State":"starting"}"#,
+                _ => r#"{"State":"running"}"#,
+            };
+            json(&format!(
+                r#"[{{"ID":"t2","ServiceID":"s1","Slot":2,"DesiredState":"running","Status":{status}}}]"#
+            ))
+        }
         _ => json(""),
     });
     let args = "node drain --wait --parallelism 1 --order start-first w1";
@@ -28,10 +36,11 @@ fn a_drain_waits_until_the_tasks_are_gone() {
     assert_success(&cmd);
     assert_eq!(
         cmd.out,
-        "w1\nw1: 1 tasks left\nweb.2: its successor is pending: no suitable node\nw1: drained\nweb.2: left\n"
+        "w1\nw1: 1 tasks left\nweb.2: its successor is pending: no suitable node\n\
+         w1: 1 tasks do not run elsewhere yet\nweb.2: its successor is starting\nw1: drained\nweb.2: left\n"
     );
     assert_eq!(
-        daemon.request_lines()[1..3],
+        [1, 3].map(|at| daemon.request_lines()[at].clone()),
         [
             "POST /nodes/n1/update?dryRun=1&version=9",
             "POST /nodes/n1/update?version=9"
@@ -41,6 +50,39 @@ fn a_drain_waits_until_the_tasks_are_gone() {
         daemon.last_body("POST"),
         r#"{"Labels":{},"Role":"worker","Availability":"drain","Starling":{"Drain":{"Parallelism":1,"Order":"start-first"}}}"#
     );
+}
+
+#[test]
+fn a_drain_fails_if_the_successors_of_a_kept_task_keep_failing() {
+    let mut looks = 0;
+    let drained = NODE.replace(
+        r#""Availability":"active""#,
+        r#""Availability":"drain","Starling":{"Drain":{"Parallelism":1}}"#,
+    );
+    let daemon = start("stuck-drain", move |request| match request.path.as_str() {
+        "/nodes/w1" => json(&drained),
+        "/services/s1" => json(r#"{"ID":"s1","Spec":{"Name":"web"}}"#),
+        r#"/tasks?filters={"node":{"n1":true}}"# => json(
+            r#"[{"ID":"t0","ServiceID":"s1","Slot":2,"NodeID":"n1","DesiredState":"running","Status":{"State":"running"}}]"#,
+        ),
+        path if path.starts_with("/tasks") => {
+            looks += 1;
+            json(&format!(
+                r#"[{{"ID":"t{looks}","ServiceID":"s1","Slot":2,"NodeID":"n2","DesiredState":"shutdown","Status":{{"State":"failed","Err":"exit 1"}}}}]"#
+            ))
+        }
+        _ => json(""),
+    });
+    let cmd = run(&daemon, &["node", "drain", "--wait", "w1"]);
+    assert_eq!(cmd.code, 1);
+    assert_eq!(
+        cmd.err,
+        "1 task cannot move; the drain continues\n  web.2: its successors keep failing: exit 1\n\
+         To stop what still runs there anyway, drain again with --order stop-first.\n"
+    );
+    // The options of the earlier drain are cleared.
+    let body = daemon.last_body("POST");
+    assert!(body.ends_with(r#""Starling":{"Drain":null}}"#), "{body}");
 }
 
 #[test]

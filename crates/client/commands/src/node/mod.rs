@@ -67,7 +67,7 @@ pub enum NodeCommand {
     Demote(RoleArgs),
     /// Move all tasks off one or more nodes, and stop scheduling new ones there
     #[command(
-        after_help = "Example:\n  starling node drain --wait --parallelism 1 --order start-first w1"
+        after_help = "Without options, the tasks of each service move as in its updates, and each stays until its successor has a node.\n\nExamples:\n  starling node drain --wait w1\n  starling node drain --wait --order stop-first w1"
     )]
     Drain(DrainArgs),
     /// Make one or more nodes available for tasks again
@@ -143,13 +143,14 @@ pub struct DrainArgs {
     /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
-    /// Wait until no task is running on the nodes
+    /// Wait until the nodes run no task and the successors are running; fail if one finds no node or keeps failing
     #[arg(long)]
     pub wait: bool,
-    /// Maximum number of tasks moved simultaneously per drained node, across all services, 0 for all (default 0)
+    /// Maximum number of tasks moved simultaneously per drained node, across all services, 0 for no such limit (default 0)
     #[arg(long, value_name = "N", value_parser = crate::parse::unsigned)]
     pub parallelism: Option<u64>,
-    /// Whether a task stops before or after its replacement starts (default stop-first)
+    /// Whether a task stops before or after its replacement starts; stop-first also stops a task that cannot move (default: as
+    /// in each service's updates)
     #[arg(long, value_name = "ORDER", value_parser = ["start-first", "stop-first"])]
     pub order: Option<String>,
     /// First move the nodes' claimed volumes to other nodes; drain only if all have moved

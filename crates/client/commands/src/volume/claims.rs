@@ -347,6 +347,18 @@ async fn leaves_by_itself(session: &Session, claim: &VolumeClaim) -> bool {
     read.await.unwrap_or(false)
 }
 
+/// Whether the managers are still to move a volume off one of these drained nodes.
+pub(crate) async fn is_any_leaving(session: &Session, nodes: &[&str]) -> bool {
+    let answer: Result<VolumeList> = session.client.get("/volumes", &[WITH_CLAIMS]).await;
+    let ours = answer.ok().and_then(|answer| answer.starling);
+    for claim in ours.into_iter().flat_map(|ours| ours.claims) {
+        if nodes.contains(&claim.node_id.as_str()) && leaves_by_itself(session, &claim).await {
+            return true;
+        }
+    }
+    false
+}
+
 /// Warns about tasks that cannot leave a node that was just drained, and of the copies that drains have left. Errors
 /// are ignored, since the drain has succeeded.
 pub(crate) async fn warn_of_drain(session: &mut Session, node: &str) {
