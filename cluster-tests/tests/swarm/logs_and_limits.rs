@@ -370,10 +370,12 @@ fn logs_without_a_host(cluster: &Cluster, api: &Api) -> Result<()> {
     for program in ["docker", "starling"] {
         let errors = ensure_complete_logs(cluster, &kept, program)?;
         ensure!(
-            errors.contains("incomplete log stream") && errors.contains("is not available"),
+            errors.contains("is not available") && errors.contains("were replaced are missing"),
             "{program} does not say what is missing: {errors}"
         );
     }
+    // The lost host has only replaced tasks, so the command succeeds.
+    cluster.host("m1").cli_words("service logs talk", &[])?;
     lost.start()?;
     cluster.wait_all_ready()?;
     api.delete("/services/talk").map(drop)

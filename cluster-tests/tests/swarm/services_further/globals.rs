@@ -169,9 +169,7 @@ fn logs(cluster: &Cluster) -> Result<()> {
     lines.sort_unstable();
     ensure!(lines == up.map(|name| format!("I am {name}")), "{raw}");
     ensure!(
-        errors.matches("oops").count() == 4
-            && errors.contains("incomplete log stream")
-            && errors.contains("is not available"),
+        errors.matches("oops").count() == 4 && errors.contains("is not available"),
         "{errors}"
     );
     let (named, _) = show("--no-task-ids")?;

@@ -400,9 +400,15 @@ impl Reader {
                 continue;
             }
             if self.options.follow {
-                self.report_missing(&node, &mut missing).await?;
+                let outlook = "will be shown when it is back";
+                self.report_missing(&node, &mut missing, outlook).await?;
             } else if self.is_down(&node) || now.duration_since(missing.since) >= RETRY_FOR {
-                self.note(format!("node {node} is not available"));
+                if self.options.stderr && self.are_all_former(&missing.tasks) {
+                    let outlook = "that have ended or were replaced are missing";
+                    self.report_missing(&node, &mut missing, outlook).await?;
+                } else {
+                    self.note(format!("node {node} is not available"));
+                }
                 continue;
             }
             self.missing.insert(node, missing);
@@ -425,17 +431,26 @@ impl Reader {
         });
     }
 
+    /// Whether these tasks only belong to the history of their services, so that the answer is of use without them.
+    fn are_all_former(&self, tasks: &Tasks) -> bool {
+        let view = self.broker.machine.view();
+        let is_current = |task: &Arc<Task>| task.is_wanted() && !task.status.state.is_terminal();
+        (tasks.keys())
+            .all(|id| !self.selector.tasks.contains(id) && !view.task(id).is_some_and(is_current))
+    }
+
     fn is_down(&self, node: &NodeId) -> bool {
         let view = self.broker.machine.view();
         view.node(node)
             .is_none_or(|n| n.status.state == NodeState::Down)
     }
 
-    /// Reports an unavailable node once, as a log line. A notice would end the stream for Docker clients.
+    /// Reports an unavailable node once, as a log line. A notice would end the stream for Docker clients, and fail the command.
     async fn report_missing(
         &mut self,
         node: &NodeId,
         missing: &mut Missing,
+        outlook: &str,
     ) -> Result<(), ClientGone> {
         let Some((task, service)) = missing.tasks.first_key_value() else {
             return Ok(());
@@ -445,7 +460,7 @@ impl Reader {
         }
         missing.notified = true;
         let text = format!(
-            "[starling] node {node} is not available: the logs of {} task(s) on it will be shown when it is back\n",
+            "[starling] node {node} is not available: the logs of {} task(s) on it {outlook}\n",
             missing.tasks.len()
         );
         let line = LogMessage {
