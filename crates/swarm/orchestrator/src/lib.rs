@@ -43,7 +43,7 @@ pub use dependencies::circular;
 pub use drain::exclusive_mounts;
 pub use readiness::{Readiness, failed_tasks, initializes, readiness};
 pub use reason::waits_for;
-pub use restart::waiting_reason;
+pub use restart::{backs_off, waiting_reason};
 pub use silence::silence_reason;
 pub use stop_delay::stop_delay_reason;
 

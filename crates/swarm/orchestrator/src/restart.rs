@@ -1,6 +1,10 @@
 //! Decides when a task that ended is replaced. It applies the restart policy of the task's own spec as swarmkit's
 //! restart supervisor does, and adds a back-off for crash loops, which swarmkit lacks.
 
+mod peers;
+
+pub(crate) use peers::retry_early;
+
 use crate::words;
 use model::task::{RestartCondition, RestartPolicy};
 use model::{DesiredState, SlotKey, Task, TaskState, Timestamp};
@@ -175,6 +179,11 @@ fn backoff(delay: Duration, number: usize) -> Duration {
     longer.min(MAX_BACKOFF.max(delay))
 }
 
+/// Whether the task follows so many failures that its start is, or was, delayed beyond its policy.
+pub fn backs_off(task: &Task) -> bool {
+    task.restarts.len() > RESTARTS_WITHOUT_BACKOFF
+}
+
 /// Explains to the user why a task waits to start; `None` if it is not waiting.
 pub fn waiting_reason(task: &Task, now: Timestamp) -> Option<String> {
     if task.desired != DesiredState::Ready || task.status.state.is_terminal() {
@@ -204,7 +213,7 @@ pub fn waiting_reason(task: &Task, now: Timestamp) -> Option<String> {
         SlotKey::Replica(_) => "of this replica",
         SlotKey::Node(_) => "on this node",
     };
-    let why = if task.restarts.len() > RESTARTS_WITHOUT_BACKOFF {
+    let why = if backs_off(task) {
         ", back-off after repeated failures"
     } else {
         ""

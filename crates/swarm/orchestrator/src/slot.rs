@@ -149,6 +149,7 @@ pub(crate) fn finish(
     updater::settle(plan);
     drain::advance(ctx, plan);
     replace(ctx, plan);
+    restart::retry_early(ctx, plan);
     stop_delay::decide(plan);
     start_replacements(ctx, plan);
     close_unreported_tasks(ctx, plan);

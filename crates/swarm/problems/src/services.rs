@@ -7,7 +7,7 @@ use model::problem::Problem;
 use model::replicas::Replicas;
 use model::service::{RevisionCause, UpdateState};
 use model::validate::has_costly_templates;
-use model::{Service, Task, TaskState, Timestamp};
+use model::{DesiredState, Service, Task, TaskState, Timestamp};
 use std::sync::Arc;
 use store::Store;
 
@@ -94,7 +94,15 @@ fn of_replicas(
         true => Some("deploy, update or remove it".into()),
         false => waiting.find_map(|it| volumes::on_inactive_node(view, it)),
     };
-    let remedy = remedy.unwrap_or_else(|| see_tasks(name));
+    let backs_off =
+        |task: &Task| task.desired == DesiredState::Ready && orchestrator::backs_off(task);
+    let remedy = remedy.unwrap_or_else(|| match open.iter().filter_map(|it| it.wanted).any(backs_off) {
+        true => format!(
+            "{}; after repeated failures it waits in a back-off, which 'starling service restart {name}' ends",
+            see_tasks(name)
+        ),
+        false => see_tasks(name),
+    });
     Some(match running {
         0 => Kind::ServiceReplicas.error(name, text, remedy),
         _ => Kind::ServiceReplicas.warning(name, text, remedy),

@@ -385,6 +385,30 @@ fn the_volumes_of_a_lost_host_that_no_service_mounts_are_one_note() {
 }
 
 #[test]
+fn a_back_off_is_named_with_the_command_that_ends_it() {
+    for (restarts, is_named) in [(3, false), (4, true)] {
+        let (mut store, service) = with_service(Mode::default());
+        assign(&mut store, &service, "a");
+        fail(&mut store, "a");
+        let task = NewTask {
+            id: "b".into(),
+            service: service.id.clone(),
+            spec_version: service.spec_version,
+            slot: 1,
+            node: None,
+            desired: DesiredState::Ready,
+            start_after: Some(Timestamp(0) + HOUR),
+            restarts: vec![Timestamp(0); restarts],
+        };
+        apply(&mut store, vec![Change::CreateTask(task)]);
+        let all = list(&store, &Facts::default(), Duration::ZERO);
+        let remedy = "back-off, which 'starling service restart db' ends";
+        let names_it = all.iter().any(|it| it.remedy.contains(remedy));
+        assert_eq!(names_it, is_named, "{all:?}");
+    }
+}
+
+#[test]
 fn a_failure_is_a_problem_until_a_task_runs_but_a_start_or_an_election_is_none() {
     for mode in [Mode::default(), Mode::Global] {
         let (mut store, service) = with_service(mode);

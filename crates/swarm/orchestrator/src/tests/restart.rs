@@ -152,6 +152,55 @@ fn a_crash_loop_waits_longer_each_time_up_to_a_bound() {
 }
 
 #[test]
+fn a_back_off_ends_when_a_dependency_or_a_service_of_the_stack_is_back() {
+    use model::dependency::{Condition, Dependency};
+    let unrelated: fn(&mut model::ServiceSpec) = |_| {};
+    let depends: fn(&mut model::ServiceSpec) = |spec| {
+        let (service, condition) = ("db".into(), Condition::Started);
+        spec.depends_on.push(Dependency { service, condition });
+    };
+    let in_stack: fn(&mut model::ServiceSpec) = |spec| {
+        let label = ("com.docker.stack.namespace".to_owned(), "shop".to_owned());
+        spec.labels = [label].into_iter().collect();
+    };
+    let check = |world: &World, runs: bool| {
+        let state = world.live(1).status.state;
+        assert_eq!(state == TaskState::Running, runs, "{}", world.show());
+    };
+    for (relate, runs) in [(depends, true), (in_stack, true), (unrelated, false)] {
+        let mut world = World::new();
+        world.create_as("db", model::Mode::default(), in_stack);
+        world.create(1, relate);
+        // A peer that has run all along explains nothing.
+        for wait in [5, 5, 5, 10, 20, 40, 80] {
+            world.end(1, TaskState::Failed);
+            world.advance((wait - 1) * SECOND);
+            check(&world, false);
+            world.advance(SECOND);
+            check(&world, true);
+        }
+        world.end(1, TaskState::Failed);
+        world.advance(30 * SECOND);
+        check(&world, false);
+        world.update_as("db", force);
+        world.advance(10 * SECOND);
+        check(&world, runs);
+        if !runs {
+            continue;
+        }
+        // The attempts go on while the peer may be recovering, and then the back-off applies again.
+        for (has_run, runs) in [(SECOND, true), (60 * SECOND, false)] {
+            world.advance(has_run);
+            world.end(1, TaskState::Failed);
+            world.advance(5 * SECOND);
+            check(&world, false);
+            world.advance(15 * SECOND);
+            check(&world, runs);
+        }
+    }
+}
+
+#[test]
 fn backoff_begins_at_a_second_and_does_not_shorten_the_policys_delay() {
     let with_delay = |delay: Duration| {
         let mut world = World::new();
