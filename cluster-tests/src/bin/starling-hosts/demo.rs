@@ -1,7 +1,9 @@
 //! The demo: three managers and two workers run a replicated service from a real image, restart it by force, lose a
-//! leader and a host, and recover. Then an application goes from its sources to the cluster.
+//! leader and a host, and recover. Then an application goes from its sources to the cluster, and a single replica with a
+//! volume is restarted under load.
 
 mod shop;
+mod single;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -67,6 +69,7 @@ pub(crate) fn tell(arguments: &Demo) -> Result<()> {
         )
     })?;
     shop::tell(&story, &cluster)?;
+    single::tell(&story, &cluster)?;
     if arguments.keep {
         cluster.keep()?;
         story.end("the cluster stays up");

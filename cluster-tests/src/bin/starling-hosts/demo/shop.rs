@@ -1,4 +1,4 @@
-//! The demo's end: the application in `cluster-tests/shop` is built, run on one host, deployed to all, and changed under load.
+//! The application in `cluster-tests/shop` is built, run on one host, deployed to all, and changed under load.
 //! Then it loses the host that serves its HTTPS.
 
 use std::fs;

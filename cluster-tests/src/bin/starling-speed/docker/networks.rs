@@ -66,12 +66,17 @@ pub(super) fn update(lab: &Lab, values: &mut Vec<f64>) -> Result<()> {
     let client = Attached::start(lab, leader, "site")?;
     let requests = Requests::start(File::open(client.outer_namespace()?)?, "web")?;
     only_these_answer(lab, &requests, &tasks)?;
-    for order in ["stop-first", "start-first"] {
+    // The defaults come first, because the service keeps the settings of an update.
+    for settings in [
+        "",
+        "--update-parallelism=4 --update-order=stop-first ",
+        "--update-parallelism=4 --update-order=start-first ",
+    ] {
         let (first, began) = (requests.sent(), Instant::now());
-        let flags = "--force --detach --no-resolve-image --update-parallelism=4";
+        let flags = "--force --detach --no-resolve-image";
         lab.cli(
             leader,
-            &format!("service update {flags} --update-order={order} web"),
+            &format!("service update {flags} {settings}web"),
             &[],
         )?;
         tasks = running(leader, count, &tasks)?;

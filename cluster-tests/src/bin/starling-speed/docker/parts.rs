@@ -72,8 +72,10 @@ pub(super) const PARTS: [Part; 10] = [
         name: "update",
         measure: networks::update,
         rows: &[
-            row("Update `stop-first`, s").in_readme(),
-            row("Failed requests, `stop-first`").in_readme(),
+            row("Update with default settings, s").in_readme(),
+            row("Failed requests, default settings").in_readme(),
+            row("Update `stop-first`, s"),
+            row("Failed requests, `stop-first`"),
             row("Update `start-first`, s"),
             row("Failed requests, `start-first`"),
         ],
