@@ -202,6 +202,7 @@ features! {
     SpareCopies:      "old copies that expire",               V0_7, Managers;
     StartTimes:       "the time that a task took to start",   V0_7, Managers;
     UnsetOrders:      "an order that the swarm chooses",      V0_8, Managers;
+    CopiedTasks:      "moves that keep the spec of a task",   V0_8, Managers;
     ContainerDetails: "the ports and probes that tasks report", V0_8, Managers | OwnNode;
 }
 

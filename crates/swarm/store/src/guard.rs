@@ -281,13 +281,17 @@ impl Tables {
         Ok(())
     }
 
-    pub(crate) fn task_may_be_created(&self, new: &NewTask) -> Result<Arc<Service>, Refusal> {
+    pub(crate) fn task_may_be_created(
+        &self,
+        new: &NewTask,
+        is_copy: bool,
+    ) -> Result<Arc<Service>, Refusal> {
         if self.tasks.contains_key(&new.id) {
             return Err(exists("task", new.id.as_str()));
         }
         let service = self.known_service(&new.service)?;
         ensure(
-            service.spec_for_tasks(new.spec_version).is_some(),
+            is_copy || service.spec_for_tasks(new.spec_version).is_some(),
             "a task was decided for a specification that its service no longer has",
         )?;
         if service.spec.mode.is_global() {

@@ -91,21 +91,34 @@ impl Run<'_> {
     }
 
     fn create_task(&mut self, new: &NewTask) -> Result<(), Refusal> {
-        let service = self.tables.task_may_be_created(new)?;
-        let (service_name, service_labels) = self.shared_names(&service, new.spec_version);
+        let original = self.tables.original_of(new);
+        let original = original.filter(|_| Feature::CopiedTasks.is_in(self.format));
+        let service = self.tables.task_may_be_created(new, original.is_some())?;
         let spec = service.spec_for_tasks(new.spec_version);
         let spec = spec.unwrap_or(&service.spec);
+        let ((service_name, service_labels), template, endpoint) = match original {
+            Some(task) => (
+                (task.service_name.clone(), task.service_labels.clone()),
+                task.spec.clone(),
+                task.endpoint.clone(),
+            ),
+            None => (
+                self.shared_names(&service, new.spec_version),
+                self.template_for_task(spec),
+                spec.endpoint.clone(),
+            ),
+        };
         let service_labels = self.with_host_name(service_labels, new, spec);
         self.put(Task {
             id: new.id.clone(),
             meta: self.new_meta(),
             service: service.id.clone(),
             slot: new.slot,
-            spec: self.template_for_task(spec),
+            spec: template,
             spec_version: new.spec_version,
             service_name,
             service_labels,
-            endpoint: spec.endpoint.clone(),
+            endpoint,
             node: new.node.clone(),
             generic: Vec::new(),
             job_iteration: service.job.map(|job| job.iteration),
