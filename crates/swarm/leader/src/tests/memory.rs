@@ -78,6 +78,19 @@ impl Harness {
     }
 }
 
+/// The service with a writable bind, which makes its tasks the last ones that the kernel kills.
+pub(super) fn with_files(spec: ServiceSpec) -> ServiceSpec {
+    changed(&spec, |task| {
+        task.container.mounts = vec![model::container::Mount {
+            kind: model::container::MountKind::Bind(None),
+            source: "/srv".into(),
+            target: "/srv".into(),
+            read_only: false,
+            consistency: String::new(),
+        }];
+    })
+}
+
 fn one(name: &str) -> ServiceSpec {
     replicated(name, 1)
 }
@@ -95,10 +108,10 @@ fn a_displaced_task_goes_to_the_host_with_room_and_not_to_the_one_with_the_fewes
 }
 
 #[test]
-fn a_displaced_task_that_fits_nowhere_waits_until_there_is_room() {
+fn a_displaced_task_that_would_get_one_with_data_killed_waits_until_there_is_room() {
     let mut h = Harness::sized(&["a", "b"]);
-    let app = h.start_weighed("a", one("app"), 600);
-    let db = h.start_weighed("b", one("db"), 1_200);
+    let app = h.start_weighed("a", with_files(one("app")), 600);
+    let db = h.start_weighed("b", with_files(one("db")), 1_200);
     let before = h.running(&db);
     h.cut_off("a");
     h.advance(LONG);
@@ -118,11 +131,51 @@ fn a_displaced_task_that_fits_nowhere_waits_until_there_is_room() {
 #[test]
 fn a_forced_update_starts_a_task_that_waits_for_memory() {
     let mut h = Harness::sized(&["a", "b"]);
-    let app = h.start_weighed("a", one("app"), 600);
-    h.start_weighed("b", one("db"), 1_200);
+    let app = h.start_weighed("a", with_files(one("app")), 600);
+    h.start_weighed("b", with_files(one("db")), 1_200);
     h.cut_off("a");
     h.advance(LONG);
+    assert_eq!(h.placements(&app), "");
     h.force(&app);
+    assert_eq!(h.placements(&app), "b:1");
+}
+
+#[test]
+fn a_weight_keeps_no_service_at_zero() {
+    let mut h = Harness::sized(&["a", "b"]);
+    let app = h.start_weighed("a", replicated("app", 2), 600);
+    h.start_weighed("b", with_files(one("db")), 1_200);
+    h.cut_off("a");
+    h.advance(LONG);
+    assert_eq!(h.placements(&app), "b:1");
+}
+
+#[test]
+fn a_reservation_overrides_the_weight() {
+    let mut h = Harness::sized(&["a", "b"]);
+    let reserving = changed(&one("app"), |task| {
+        let resources = task.resources.get_or_insert_default();
+        resources.reservations.get_or_insert_default().memory_bytes = 32 << 20;
+    });
+    let app = h.start_weighed("a", reserving, 600);
+    h.start_weighed("b", one("db"), 1_200);
+    h.set_availability("a", Availability::Drain);
+    h.advance(LONG);
+    assert_eq!(h.placements(&app), "b:1");
+}
+
+#[test]
+fn a_start_first_update_waits_for_a_host_with_the_memory_for_a_second_task() {
+    let mut h = Harness::sized(&["a", "b"]);
+    let mut spec = one("app");
+    spec.update.get_or_insert_default().order = Some(model::service::UpdateOrder::StartFirst);
+    let app = h.start_weighed("a", spec, 800);
+    let other = h.start_weighed("b", one("other"), 800);
+    let before = h.running(&app);
+    h.force(&app);
+    assert_eq!((h.running(&app), h.loads()), (before, vec![800, 800]));
+    h.set_weight(&other, 100);
+    h.advance(LONG);
     assert_eq!(h.placements(&app), "b:1");
 }
 

@@ -3,7 +3,7 @@
 //! They are placed one by one, by checking each candidate node.
 
 use super::stacks::Candidate;
-use super::weights::Origin;
+use super::weights::{Origin, stays_at_home};
 use super::{Group, Placer, assign, unclaimed};
 use crate::class::HostNo;
 use crate::explain::{Tally, refusal};
@@ -94,6 +94,11 @@ impl Spread {
             self.counts[branch] += tasks;
             parent = Some(branch);
         }
+    }
+
+    /// Whether the service has no task on any node.
+    fn is_empty(&self) -> bool {
+        self.nodes.is_empty() && self.held.is_empty() && self.overlapping.is_empty()
     }
 
     fn on(&self, node: &Node) -> u64 {
@@ -388,6 +393,7 @@ impl<'a> Placer<'a> {
             None => self.index.hosts().collect(),
         };
         let old_node = ties.predecessor.and_then(|old| old.node.as_ref());
+        let home = old_node.or_else(|| self.home_beside(ties.task));
         let mut tally = Tally::default();
         let (mut best, mut full) = (None, None);
         let stack = ties.stack.and_then(|name| self.stacks.get(name));
@@ -414,7 +420,13 @@ impl<'a> Placer<'a> {
                 }
             };
             let leaving = ties.predecessor.filter(|_| old_node == Some(&node.id));
-            let pressure = match self.pressure(ties.task, &ties.origin, (no, host), leaving) {
+            let pressure = match self.pressure(
+                ties.task,
+                &ties.origin,
+                (no, host),
+                leaving,
+                spread.is_empty(),
+            ) {
                 Ok(pressure) => pressure,
                 Err(why) => {
                     // A host that rejects the task for another reason is explained by that.
@@ -434,7 +446,7 @@ impl<'a> Placer<'a> {
                 spread.around(demand, node),
                 failing.contains(&no),
                 spread.on(node),
-                (pressure.by_origin).unwrap_or((old_node != Some(&node.id), 0)),
+                (pressure.by_origin).unwrap_or((home != Some(&node.id), 0)),
                 // On the host's network, two tasks would need the same port.
                 spread.overlapping_on(node),
                 (pressure.fullness, host.usage.active),
@@ -462,6 +474,15 @@ impl<'a> Placer<'a> {
         }
         best.map(|(_, choice)| choice)
             .ok_or_else(|| full.unwrap_or_else(|| tally.explain()))
+    }
+
+    /// The node of the task beside which this one starts, if it [prefers](stays_at_home) that.
+    fn home_beside(&self, task: &Task) -> Option<&'a NodeId> {
+        let view = self.view;
+        let service = view.service(&task.service)?;
+        let mut slot = view.tasks_in_slot(&task.service, &task.slot_key()).iter();
+        let old = slot.find(|old| old.is_wanted() && old.holds_resources())?;
+        old.placed_on().filter(|_| stays_at_home(service, task))
     }
 
     /// Chooses the node that has the task's claimed volumes. `claims` must not be empty.

@@ -1,6 +1,8 @@
 //! How memory, and the place of a slot's earlier task, bear on the choice of a node.
 //!
-//! Weights are estimates. So they refuse a node only to a task that comes from another node, and never stop a task.
+//! Weights are estimates. So they refuse a node only to a task that comes from another node or would run beside its
+//! predecessor. They never stop a task, and a reservation of memory overrides them. They keep a service without any task only
+//! if its start would get another task with data killed.
 
 use super::{Awaited, Placer};
 use crate::class::HostNo;
@@ -11,7 +13,7 @@ use crate::memory::{clearly_less, is_half_full, may_have_lacked_memory, share};
 use crate::one_host::sum;
 use model::task::{ReplaceReason, Resources};
 use model::usage::{MIN_WEIGHT, size};
-use model::{Feature, NodeId, ServiceId, Task};
+use model::{Feature, NodeId, Service, ServiceId, Task, TaskState};
 use store::Memory;
 
 /// The most hosts among which each task with a weight is given the emptiest, by checking them all. In a larger swarm,
@@ -39,6 +41,12 @@ enum Motive {
     Crowded,
 }
 
+/// Whether a task that starts first prefers the node of the one that it replaces, as it would under stop-first. Nobody
+/// who leaves the order unset expects an update to move the tasks.
+pub(super) fn stays_at_home(service: &Service, task: &Task) -> bool {
+    service.spec.update_config().order.is_none() && !task.spec.uses_host_network()
+}
+
 /// Where a task comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Origin<'a> {
@@ -47,6 +55,8 @@ pub(super) struct Origin<'a> {
     motive: Motive,
     /// Whether it waits rather than go to another node that lacks the memory.
     is_displaced: bool,
+    /// Whether it would start while the slot's earlier task runs, and so waits rather than go to any such node.
+    overlaps: bool,
     weight: u64,
 }
 
@@ -129,7 +139,10 @@ impl<'a> Placer<'a> {
         };
         let is_same = last.spec_version == task.spec_version;
         let was_killed = is_same && may_have_lacked_memory(last);
-        let has_predecessor = view.predecessor(task).is_some();
+        let is_kept = last.is_wanted() && last.status.state == TaskState::Running;
+        let overlaps = is_kept && task.predecessor.is_none();
+        let has_predecessor =
+            view.predecessor(task).is_some() || (overlaps && stays_at_home(service, task));
         let is_forced = has_predecessor && last.spec.force_update != task.spec.force_update;
         let is_rebalanced = last.replace == Some(ReplaceReason::Rebalance);
         let motive = match (is_forced || is_rebalanced || was_killed || weight > 0)
@@ -147,18 +160,40 @@ impl<'a> Placer<'a> {
             last: Some((node, last.spec_version)),
             motive,
             is_displaced: is_same,
+            overlaps,
             weight,
         }
     }
 
+    /// Whether the kernel would have to kill another task with data for this one. It kills those without data first.
+    fn endangers_data(&self, task: &Task, weight: u64, node: &NodeId) -> bool {
+        let view = self.view;
+        let has_data = |task: &Task| task.spec.written_data().next().is_some();
+        if !has_data(task) {
+            return false;
+        }
+        let others = view.tasks_on_node(node);
+        let others = others.filter(|it| it.holds_resources() && has_data(it));
+        let load =
+            others.map(|it| view.weight(&it.service)).sum::<u64>() + self.awaited().on(node).weight;
+        load > 0
+            && Memory {
+                load,
+                ..view.memory(node)
+            }
+            .shortfall(weight)
+                > 0
+    }
+
     /// What speaks against a host for a task without claims, or why the task must not have it. `leaving` is an earlier
-    /// task of the slot that still counts there.
+    /// task of the slot that still counts there. `is_first` says that its service has no other task on any node.
     pub(super) fn pressure(
         &self,
         task: &Task,
         origin: &Origin<'_>,
         (no, host): (HostNo, &Host),
         leaving: Option<&Task>,
+        is_first: bool,
     ) -> Result<Pressure, String> {
         let (view, id, asked) = (self.view, &host.node.id, task.spec.reservations());
         if task.node.is_some() || !view.has(Feature::Weights) {
@@ -189,11 +224,21 @@ impl<'a> Placer<'a> {
             ..memory
         };
         let lacks_memory = filled.shortfall(origin.weight) > 0;
-        if lacks_memory && origin.is_displaced && !is_last {
-            return Err(format!(
-                "no suitable node (insufficient memory): it has used {}; 'starling service update -f' starts it anyway",
-                size(origin.weight)
-            ));
+        if lacks_memory && asked.memory_bytes <= 0 {
+            let used = || size(origin.weight);
+            if origin.overlaps && !origin.is_displaced {
+                return Err(format!(
+                    "no suitable node (insufficient memory): it has used {}, and no host has that beside the old task; the order stop-first needs less",
+                    used()
+                ));
+            }
+            let is_refused = origin.overlaps || (origin.is_displaced && !is_last);
+            if is_refused && (!is_first || self.endangers_data(task, origin.weight, id)) {
+                return Err(format!(
+                    "no suitable node (insufficient memory): it has used {}; 'starling service update -f' starts it anyway",
+                    used()
+                ));
+            }
         }
         let tasks = (usage.active + 1) * MIN_WEIGHT;
         let share = || share(view, id, memory.load + origin.weight + tasks);
