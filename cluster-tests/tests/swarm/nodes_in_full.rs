@@ -207,20 +207,24 @@ fn enforcement(cluster: &Cluster, api: &Api) -> Result<()> {
         summary(api, "e")?
     );
     host.docker(&["node", "update", "--label-rm", "tier", "w2"])?;
-    eventually("no task runs, and each reports why", DEADLINE, || {
-        let waits = tasks(api, "e")?;
-        let waits = waits.iter().filter(|t| {
-            let why = t["Status"]["Err"].as_str().unwrap_or_default();
-            t["Status"]["State"] == "pending"
-                && why.contains("scheduling constraints not satisfied on 5 nodes")
-        });
-        ensure!(
-            waits.count() == 2 && running(api, "e")?.is_empty(),
-            "{}",
-            summary(api, "e")?
-        );
-        Ok(())
-    })?;
+    eventually(
+        "the tasks stay, and their successors report why",
+        DEADLINE,
+        || {
+            let waits = tasks(api, "e")?;
+            let waits = waits.iter().filter(|t| {
+                let why = t["Status"]["Err"].as_str().unwrap_or_default();
+                t["Status"]["State"] == "pending"
+                    && why.contains("scheduling constraints not satisfied on 5 nodes")
+            });
+            ensure!(
+                waits.count() == 2 && running(api, "e")?.len() == 2,
+                "{}",
+                summary(api, "e")?
+            );
+            Ok(())
+        },
+    )?;
     host.docker(&["service", "rm", "e"])?;
     Ok(())
 }

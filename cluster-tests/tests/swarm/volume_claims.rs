@@ -116,7 +116,17 @@ fn a_database_stays_with_its_volume() -> Result<()> {
         let output = manager.try_cli(&["node", "drain", "w1"])?;
         let warning = String::from_utf8_lossy(&output.stderr);
         ensure!(warning.contains("volume data of service db"), "{output:?}");
-        wait_for_task_error(manager, "db", "w1 is drained")
+        wait_for_task_error(manager, "db", "w1 is drained")?;
+        let running = || worker.cli_words("ps -q", &[]);
+        ensure!(
+            !running()?.is_empty(),
+            "a task that cannot move was stopped"
+        );
+        manager.cli_words("node drain --order stop-first w1", &[])?;
+        eventually("the task is evicted", DEADLINE, || {
+            ensure!(running()?.is_empty());
+            Ok(())
+        })
     })?;
     story.step("a volume that is missing or replaced is an error", || {
         fs::remove_dir_all(volume(worker))?;

@@ -4,7 +4,7 @@ use super::super::world::World;
 use super::super::{HOSTS, MANAGERS};
 use super::placement::{can_accept, copies, most_per_node, satisfies};
 use super::secrets_and_configs::needed;
-use super::updates::{config_of, is_dirty};
+use super::updates::{is_dirty, order_of};
 use super::{balance, canaries};
 use leader::{Input, Leader, Limits, Output, SessionId};
 use model::network::{Fact, FactKey};
@@ -475,10 +475,11 @@ impl AtRest<'_> {
             // Its successor has exited permanently or, under stop-first, was never prepared.
             TaskState::Running
                 if tasks.iter().any(|t| {
-                    let keeps_old = config_of(self.service).order == Some(UpdateOrder::StartFirst)
+                    let spec = &self.service.spec;
+                    let of_rollback = spec.rollback_config().order.or(spec.update_config().order);
+                    let keeps_old = order_of(self.service) == Some(UpdateOrder::StartFirst)
                         || (self.state() == Some(UpdateState::RollbackCompleted)
-                            && self.service.spec.rollback_config().order
-                                == Some(UpdateOrder::StartFirst))
+                            && of_rollback == Some(UpdateOrder::StartFirst))
                         || t.predecessor.as_ref() == Some(&task.id);
                     keeps_old && is_finished_permanently(t) && self.has_current_spec(t)
                 }) =>

@@ -335,6 +335,34 @@ fn restarts_exceed_the_parallelism_only_just_after_an_update_has_lowered_it() {
 }
 
 #[test]
+fn a_second_slot_is_restarted_or_drained_only_if_the_first_successor_has_no_node() {
+    for (is_refused, is_drained) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut history = History::new(spec("web", 2, UpdateOrder::StartFirst));
+        history.place("other", 2, DesiredState::Running, TaskState::Running);
+        if is_drained {
+            history.drain_start_first();
+        }
+        let reason = (!is_drained).then_some(ReplaceReason::Restart);
+        let restarts = ["first", "other"].map(|id| Change::SetReplace {
+            id: id.into(),
+            reason,
+        });
+        history.commit(restarts.into()).unwrap();
+        history.idle(VIEW_AGE + 1);
+        let third = history.create("third", 1, DesiredState::Running);
+        let mut status = TaskStatus::new(TaskState::Pending, NOW, "");
+        status.error = if is_refused { "no suitable node" } else { "" }.into();
+        let id = "third".into();
+        history
+            .commit(vec![third, Change::SetTaskStatus { id, status }])
+            .unwrap();
+        history.idle(VIEW_AGE + 1);
+        let fourth = history.create("fourth", 2, DesiredState::Running);
+        assert_verdict(history.commit(vec![fourth]), is_refused, "2 ");
+    }
+}
+
+#[test]
 fn tasks_overlap_only_just_after_a_drained_node_went_down() {
     for (delay, is_accepted) in DELAYS {
         let mut history = History::new(spec("web", 1, UpdateOrder::StopFirst));

@@ -67,9 +67,15 @@ impl Failures {
         let by_itself = [TaskState::Complete, TaskState::Failed, TaskState::Rejected];
         let ends = !old.status.state.is_terminal() && by_itself.contains(&new.status.state);
         let monitor = config_of(service).monitor();
-        let early = new
-            .running_at
-            .is_none_or(|at| new.status.applied_at.since(at) <= monitor);
+        let is_within = |time| {
+            new.running_at
+                .is_none_or(|at| new.status.applied_at.since(at) <= time)
+        };
+        // A task on trial may also fail its update until its first regular probe.
+        let details = new.status.container.iter().flat_map(|it| &it.details);
+        let trial = details.filter_map(|it| it.probe_interval).next();
+        let trial = trial.filter(|_| config_of(service).monitor.is_none());
+        let early = is_within(monitor.max(trial.unwrap_or_default()));
         if !ends {
             return;
         }
@@ -85,7 +91,10 @@ impl Failures {
             all.push(End {
                 at: step.index,
                 spec_version: new.spec_version,
-                counts: is_under_way(service) && old.is_wanted() && is_failure,
+                counts: is_under_way(service)
+                    && old.is_wanted()
+                    && is_failure
+                    && is_within(monitor),
                 server,
             });
         }

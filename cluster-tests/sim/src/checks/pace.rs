@@ -1,6 +1,6 @@
 //! A slot counts against an update's parallelism until its new task has run for the configured delay.
 
-use super::updates::{configs, is_dirty, should_run};
+use super::updates::{configs, is_dirty, should_run, yields_its_turn};
 use super::{CheckResult, Step, placement::suits};
 use model::{ServiceId, SlotKey, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,18 @@ impl Pace {
                 let tasks = step.view.tasks_in_slot(id, slot);
                 tasks.iter().any(|t| step.is_fresh(t.meta.changed))
             };
-            let counted = begun.iter().filter(|s| slots.contains(*s) || !lately(s));
+            let is_restart = slots.iter().all(|slot| {
+                let tasks = step.view.tasks_in_slot(id, slot);
+                let mut wanted = tasks
+                    .iter()
+                    .filter(|t| t.is_wanted() || t.meta.changed == step.index);
+                tasks
+                    .last()
+                    .is_some_and(|new| wanted.all(|t| t.spec == new.spec || !t.may_run()))
+            });
+            let counts =
+                |s: &&SlotKey| !lately(s) && !yields_its_turn(step.view, id, s, is_restart);
+            let counted = begun.iter().filter(|s| slots.contains(*s) || counts(s));
             within_parallelism(step, id, counted.collect())?;
         }
         Ok(())

@@ -54,7 +54,13 @@ fn check_assignment(step: &Step<'_>, task: &Task, node: &NodeId) -> CheckResult 
     }
     let most = most_per_node(&task.spec);
     // Tasks of an older template without the limit may share the node.
-    let is_same = |other: &Task| other.spec_version == task.spec_version;
+    // A prepared successor starts only in the place of its predecessor.
+    let takes_a_place = |it: &Task| {
+        step.view
+            .predecessor(it)
+            .is_some_and(|old| old.is_wanted() && old.node == it.node)
+    };
+    let is_same = |other: &Task| other.spec_version == task.spec_version && !takes_a_place(other);
     if most != 0 && copies(step.view, task, &node.id, is_same) > most {
         return Err(format!(
             "more than {most} tasks of {} were put on {}",

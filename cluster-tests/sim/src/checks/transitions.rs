@@ -1,6 +1,7 @@
 //! The valid transitions of individual objects.
 
 use super::{CheckResult, Step};
+use model::service::UpdateState;
 use model::{Change, Task, TaskState};
 use store::{Changed, Event};
 
@@ -71,8 +72,20 @@ fn advances(old: &Task, new: &Task) -> CheckResult {
 
 fn check_has_current_spec(step: &Step<'_>, task: &Task) -> CheckResult {
     let service = step.view.service(&task.service);
+    let is_copy = || {
+        let state = service.and_then(|it| Some(it.update_status.as_ref()?.state));
+        let mut slot = step
+            .view
+            .tasks_in_slot(&task.service, &task.slot_key())
+            .iter();
+        matches!(
+            state,
+            Some(UpdateState::Paused | UpdateState::RollbackPaused)
+        ) && slot.any(|it| it.id != task.id && it.spec == task.spec && it.may_run())
+    };
     match service.and_then(|service| service.spec_for_tasks(task.spec_version)) {
         Some(spec) if spec.task == task.spec => Ok(()),
+        None if is_copy() => Ok(()),
         _ => Err(format!(
             "task {} was created for a spec that its service does not have",
             task.id

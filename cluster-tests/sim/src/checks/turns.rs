@@ -131,10 +131,13 @@ fn leaving(step: &Step<'_>, node: &Node, task: &Task) -> Leaving {
     let goes = stopped || !task.is_wanted();
     let beside = goes && others.any(|t| t.status.state == TaskState::Running);
     let unproven = !beside && after.clone().all(|t| t.running_at.is_none());
-    match (unproven, elsewhere && after.any(|t| t.is_wanted())) {
+    match (
+        unproven,
+        elsewhere && after.any(|t| t.is_wanted() && !t.is_refused()),
+    ) {
         (false, _) => Leaving::Done,
         (true, true) => Leaving::Moves,
-        // It was not replaced.
+        // It was not replaced, or its successor has no node.
         (true, false) if stopped => Leaving::Done,
         (true, false) => Leaving::No,
     }

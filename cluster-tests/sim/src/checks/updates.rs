@@ -33,7 +33,9 @@ impl Updates {
     /// Whether two tasks of a slot may run at once.
     pub(super) fn may_overlap(&self, view: &Store, service: &ServiceId) -> bool {
         self.overlapping.contains(service)
-            || view.service(service).is_some_and(|s| is_start_first(s))
+            || view
+                .service(service)
+                .is_some_and(|s| is_start_first(view, s))
     }
 
     /// Records which services may have overlapping tasks. Must run before the slots are checked.
@@ -42,7 +44,7 @@ impl Updates {
             match event {
                 Event::Service(Changed { id, old, new, .. }) => {
                     let mut services = old.iter().chain(new);
-                    if services.any(|s| is_start_first(s)) {
+                    if services.any(|s| is_start_first(step.view, s)) {
                         self.overlapping.insert(id.clone());
                     }
                 }
@@ -64,7 +66,7 @@ impl Updates {
     }
 
     pub(super) fn check(&mut self, step: &Step<'_>) -> CheckResult {
-        let mut taken_out = BTreeSet::new();
+        let mut taken_out = BTreeMap::new();
         for event in step.events {
             if let Event::Task(Changed {
                 old: Some(old),
@@ -73,13 +75,18 @@ impl Updates {
             }) = event
                 && self.task(step, old, new)?
             {
-                taken_out.insert(&new.service);
+                let mut slot = step
+                    .view
+                    .tasks_in_slot(&new.service, &new.slot_key())
+                    .iter();
+                let is_restart = slot.all(|t| !t.is_wanted() || t.spec == new.spec);
+                *taken_out.entry(&new.service).or_insert(true) &= is_restart;
             }
         }
         self.settle(step);
         taken_out
             .into_iter()
-            .try_for_each(|id| self.count(step, id))
+            .try_for_each(|(id, is_restart)| self.count(step, id, is_restart))
     }
 
     /// Checks the stop of a healthy task on a healthy node. Returns whether an update made its slot unavailable.
@@ -194,7 +201,7 @@ impl Updates {
                     .filter(|t| !t.status.state.is_terminal() || step.is_fresh(t.meta.changed));
                 alive.clone().count() > 1 || alive.clone().any(leaves_gently)
             };
-            is_start_first(service)
+            is_start_first(step.view, service)
                 || step
                     .view
                     .slots_of_service(id)
@@ -203,10 +210,12 @@ impl Updates {
     }
 
     /// Checks that an update, rollback or restart makes at most `parallelism` slots unavailable.
-    fn count(&self, step: &Step<'_>, id: &ServiceId) -> CheckResult {
+    fn count(&self, step: &Step<'_>, id: &ServiceId, is_restart: bool) -> CheckResult {
         let (Some((_, slots)), Some(service)) = (self.out.get(id), step.view.service(id)) else {
             return Ok(());
         };
+        let counts = |slot: &&SlotKey| !yields_its_turn(step.view, id, slot, is_restart);
+        let slots = Vec::from_iter(slots.iter().filter(counts));
         let limits = configs(step, service).into_iter().map(|c| c.parallelism);
         let limits: Vec<u64> = limits.collect();
         let most = limits.iter().copied().max().unwrap_or(0);
@@ -218,6 +227,43 @@ impl Updates {
         }
         Ok(())
     }
+}
+
+/// Whether a slot that is being replaced leaves its turn to another one. It does so for a restart if its task has failed or has
+/// no node, or the update is paused. It does so for an update only if its task just moves, and has found no node.
+pub(super) fn yields_its_turn(
+    view: &Store,
+    id: &ServiceId,
+    slot: &SlotKey,
+    is_restart: bool,
+) -> bool {
+    let tasks = view.tasks_in_slot(id, slot);
+    let Some(new) = tasks.iter().rfind(|t| t.is_wanted()) else {
+        return false;
+    };
+    if !is_restart {
+        let moves = |old: &Arc<Task>| {
+            let node = old.placed_on().and_then(|it| view.node(it));
+            old.is_wanted()
+                && old.status.state == TaskState::Running
+                && (old.spec == new.spec
+                    || node.is_some_and(|it| it.spec.availability == Availability::Drain))
+        };
+        return new.is_refused() && tasks.iter().any(moves);
+    }
+    let has_failed = |t: &Arc<Task>| {
+        t.spec == new.spec
+            && matches!(
+                t.status.state,
+                TaskState::Complete | TaskState::Failed | TaskState::Rejected
+            )
+    };
+    let status = view.service(id).and_then(|it| it.update_status.as_ref());
+    new.is_refused()
+        || new.start_after.is_some()
+        || tasks.iter().rev().take(2).any(has_failed)
+        || status
+            .is_some_and(|it| matches!(it.state, UpdateState::Paused | UpdateState::RollbackPaused))
 }
 
 /// Whether a task with this desired state should run now.
@@ -255,8 +301,24 @@ pub(super) fn configs(step: &Step<'_>, service: &Service) -> Vec<UpdateConfig> {
     both.chain([config_of(service)]).collect()
 }
 
-fn is_start_first(service: &Service) -> bool {
-    config_of(service).order == Some(UpdateOrder::StartFirst)
+/// The order that is written. A rollback without one takes that of updates.
+pub(super) fn order_of(service: &Service) -> Option<UpdateOrder> {
+    config_of(service)
+        .order
+        .or(service.spec.update_config().order)
+}
+
+/// Whether start-first is written, or may be chosen.
+fn is_start_first(view: &Store, service: &Service) -> bool {
+    let spec = &service.spec;
+    match order_of(service) {
+        Some(order) => order == UpdateOrder::StartFirst,
+        None => {
+            view.has(model::Feature::ContainerDetails)
+                && spec.replicas() > 1
+                && spec.task.container.mounts.iter().all(|it| it.read_only)
+        }
+    }
 }
 
 /// Whether the node is being drained start-first.

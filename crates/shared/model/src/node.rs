@@ -113,7 +113,7 @@ pub struct NodeSpec {
     pub role: Role,
     /// Whether it accepts tasks.
     pub availability: Availability,
-    /// How tasks leave during a drain; all together and stop-first, as in Docker, when absent. A Starling extension.
+    /// How tasks leave during a drain; when absent, as with no limit and no order. A Starling extension.
     pub drain: Option<DrainConfig>,
 }
 
@@ -122,7 +122,8 @@ pub struct NodeSpec {
 pub struct DrainConfig {
     /// How many of the node's tasks move at the same time; 0 means all.
     pub parallelism: u64,
-    /// With start-first, a task is stopped when its replacement runs elsewhere. If it is unset, each service's own applies.
+    /// With start-first, a task is stopped when its replacement runs elsewhere. With stop-first, it is stopped even if
+    /// that finds no node. If the order is unset, each service's own applies.
     pub order: Option<crate::service::UpdateOrder>,
 }
 

@@ -502,6 +502,10 @@ impl Task {
     pub fn is_out_of_reach(&self) -> bool {
         self.status.state == TaskState::Starting && self.status.unready
     }
+    /// Whether it waits because no address or no node was found for it. Its error says why.
+    pub fn is_refused(&self) -> bool {
+        self.status.state < TaskState::Assigned && !self.status.error.is_empty()
+    }
     /// Whether it has, or may yet have, a process on its node.
     pub fn may_run(&self) -> bool {
         !self.status.state.is_terminal()

@@ -1,18 +1,14 @@
-//! Gradual drains: only a limited number of a node's tasks, across all services, move at the same time.
+//! Drains: which tasks wait for a turn to leave, and the limit on how many of a node's tasks, across all services, move at
+//! the same time.
 //!
-//! A task is moving from the creation of its replacement until the replacement has run. This is derived from the tasks,
-//! so a new leader can resume the drain.
+//! A task is moving from the creation of its replacement until the replacement has run, or has found no node. This is
+//! derived from the tasks, so a new leader can resume the drain.
 
-use crate::plan::{Member, PlacementState, ServicePlan};
-use crate::{Context, updater};
-use model::container::Mount;
+use crate::plan::ServicePlan;
 use model::node::DrainConfig;
-use model::reboot::Step;
 use model::service::UpdateOrder;
-use model::task::ReplaceReason;
 use model::{
-    Availability, DesiredState, Feature, Node, NodeId, NodeState, ServiceSpec, SlotKey, Task,
-    TaskState,
+    Availability, DesiredState, Mode, Node, NodeId, NodeState, Service, SlotKey, Task, TaskState,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,104 +27,55 @@ impl Moves {
     }
 }
 
-/// Whether the node is being drained gradually.
+/// The options of the node's drain, if it is drained and has some.
+pub(crate) fn config(node: &Node) -> Option<DrainConfig> {
+    let is_drained = node.spec.availability == Availability::Drain;
+    node.spec.drain.filter(|_| is_drained)
+}
+
+/// Whether the node is being drained with options, which may limit its moves.
 pub(crate) fn drains_gradually(node: &Node) -> bool {
-    node.spec.availability == Availability::Drain
-        && node.spec.drain.is_some()
-        && node.status.state != NodeState::Down
+    config(node).is_some() && node.status.state != NodeState::Down
 }
 
-/// Moves tasks whose turn it is.
-pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
-    for slot in plan.keys() {
-        let members = &plan.slots[&slot];
-        let leaving =
-            |m: &&Member| m.is_wanted() && !m.is_over() && m.placement == PlacementState::Leaving;
-        let Some(node) = members.iter().find(leaving).and_then(|m| plan.node(m)) else {
-            continue;
-        };
-        let Some(drain) = node.spec.drain else {
-            continue;
-        };
-        let order = order_on(plan, node, drain);
-        // Nobody watches a reboot, so a task stops only once its successor has its image and its mounts.
-        let prepares = order == UpdateOrder::StopFirst && plan.view.is_being_rebooted(&node.id);
-        let kept = members
-            .iter()
-            .position(|m| prepares && m.is_wanted() && m.is_running());
-        if let Some(new) = members.iter().position(|m| m.is_wanted() && !m.is_stale()) {
-            // The move has started. The order may have been changed since.
-            if order == UpdateOrder::StopFirst
-                && (!prepares || updater::may_take_over(plan, members, &members[new]))
-            {
-                plan.dismiss(&slot, DesiredState::Shutdown, Some(new));
-            }
-            continue;
-        }
-        // A replacement that has become useless passes its turn to the next task in its slot.
-        let tasks = plan.view.tasks_in_slot(&plan.service.id, &slot);
-        let has_turn = is_moving(tasks, &node.id);
-        let under_way = plan.moves.under_way(plan.view, &node.id);
-        if has_turn || drain.parallelism == 0 || *under_way < drain.parallelism {
-            *under_way += u64::from(!has_turn);
-            match kept {
-                Some(old) => updater::prepare_successor(ctx, plan, &slot, old),
-                None => updater::replace_slot(ctx, plan, order, &slot),
-            }
+/// Whether the node's tasks stop even if their successors find no node.
+pub(crate) fn evicts(node: &Node) -> bool {
+    config(node).is_some_and(|it| it.order == Some(UpdateOrder::StopFirst))
+}
+
+/// Whether somebody may notice the task's stop, and another node could take it over.
+pub(crate) fn is_worth_keeping(service: &Service, task: &Task) -> bool {
+    task.status.state == TaskState::Running && matches!(service.spec.mode, Mode::Replicated { .. })
+}
+
+/// Whether a task on a drained node waits for its turn, rather than stop at once.
+pub(crate) fn leaves_in_turn(view: &Store, service: &Service, node: &Node, task: &Task) -> bool {
+    match view.claims_held_by(task).is_empty() {
+        true => node.spec.drain.is_some() || is_worth_keeping(service, task),
+        // It runs until its volume moves. A reboot has moved the volumes that it can, and has accepted the pause of the others.
+        false => {
+            is_worth_keeping(service, task) && !evicts(node) && !view.is_being_rebooted(&node.id)
         }
     }
 }
 
-/// The order in which a slot's tasks are replaced, if a drained node's configuration or a reboot sets it.
-pub(crate) fn order_of(plan: &ServicePlan<'_>, members: &[Member]) -> Option<UpdateOrder> {
-    let leaving = members
-        .iter()
-        .find(|m| m.is_wanted() && m.placement == PlacementState::Leaving);
-    let Some(leaving) = leaving else {
-        return order_after_reboot(plan, members);
+/// Whether the slot may get a successor, as far as the limit of a drained node is concerned. If so, it counts as moving.
+pub(crate) fn take_turn(plan: &mut ServicePlan<'_>, slot: &SlotKey) -> bool {
+    let view = plan.view;
+    let leaving = plan.slots[slot].iter().find(|m| m.is_leaving());
+    let leaving = leaving.filter(|m| m.task.iter().all(|it| view.claims_held_by(it).is_empty()));
+    let node = leaving.and_then(|m| plan.node(m));
+    let Some((node, limit)) = node.and_then(|it| Some((it, config(it)?.parallelism))) else {
+        return true;
     };
-    let node = plan.node(leaving)?;
-    Some(order_on(plan, node, node.spec.drain?))
-}
-
-/// A service's only task moves back after a reboot as it has left: without an outage.
-pub(crate) fn order_after_reboot(
-    plan: &ServicePlan<'_>,
-    members: &[Member],
-) -> Option<UpdateOrder> {
-    let (view, spec) = (plan.view, &plan.service.spec);
-    let is_moved = |m: &Member| {
-        m.is_wanted()
-            && m.task
-                .as_ref()
-                .is_some_and(|it| it.replace == Some(ReplaceReason::Rebalance))
-    };
-    let (run, _) = view
-        .reboots()
-        .current()
-        .filter(|_| spec.replicas() == 1 && view.has(Feature::Weights))?;
-    let starts_first = run.step == Step::Rebalancing
-        && members.iter().any(is_moved)
-        && view.sharing_host(plan.service).is_none()
-        && exclusive_mounts(spec).next().is_none();
-    starts_first.then_some(UpdateOrder::StartFirst)
-}
-
-fn order_on(plan: &ServicePlan<'_>, node: &Node, drain: DrainConfig) -> UpdateOrder {
-    match plan.view.is_being_rebooted(&node.id)
-        && exclusive_mounts(&plan.service.spec).next().is_some()
-    {
-        true => UpdateOrder::StopFirst,
-        false => drain.order.unwrap_or(UpdateOrder::StopFirst),
+    // A replacement that has become useless passes its turn to the next task in its slot.
+    if limit == 0 || is_moving(view.tasks_in_slot(&plan.service.id, slot), &node.id) {
+        return true;
     }
-}
-
-/// The mounts that must not get a second writer from a reboot's drain, whose order no operator has chosen.
-pub fn exclusive_mounts(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
-    let stops_first = spec.update_config().order != Some(UpdateOrder::StartFirst);
-    let has_files = |mount: &Mount| !mount.source.is_empty() && !mount.source.ends_with(".sock");
-    let mounts = spec.task.container.mounts.iter();
-    mounts.filter(move |mount| stops_first && !mount.read_only && has_files(mount))
+    let under_way = plan.moves.under_way(view, &node.id);
+    let has_turn = *under_way < limit;
+    *under_way += u64::from(has_turn);
+    has_turn
 }
 
 /// Counts the tasks that are moving off `node`. Global tasks and tasks with a claim do not move.
@@ -153,15 +100,15 @@ fn is_leaving_or_stopped(task: &Task) -> bool {
     stopped && task.desired != DesiredState::Remove
 }
 
-/// Whether the last task on `node` has successors, of which one is wanted and none has run. A job's next run replaces
-/// nothing: it starts from scratch, wherever the last run was.
+/// Whether the last task on `node` has successors, of which one is wanted and not refused, and none has run. A job's next run
+/// replaces nothing: it starts from scratch, wherever the last run was.
 fn is_moving(tasks: &[Arc<Task>], node: &NodeId) -> bool {
     let there = |task: &Arc<Task>| task.node.as_ref() == Some(node) && is_leaving_or_stopped(task);
     let Some(last) = tasks.iter().rposition(there) else {
         return false;
     };
     let (run, after) = (tasks[last].job_iteration, &tasks[last + 1..]);
-    after.iter().any(|t| t.is_wanted())
+    after.iter().any(|t| t.is_wanted() && !t.is_refused())
         && after
             .iter()
             .all(|t| t.running_at.is_none() && t.job_iteration == run)

@@ -1,4 +1,4 @@
-//! Evicts tasks whose node has changed and no longer suits them: swarmkit's constraint enforcer.
+//! Finds tasks whose node has changed and no longer suits them: swarmkit's constraint enforcer.
 
 use crate::suits::NodeRequirements;
 use model::task::{GenericResource, GenericValue, Resources};
@@ -10,29 +10,37 @@ use store::Store;
 /// The status error of an evicted task.
 const MESSAGE: &str = "assigned node no longer meets constraints";
 
-/// Whether a task must leave a node that otherwise keeps its tasks.
+/// Why a task must leave its node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Misfit {
+    /// The node no longer meets its constraints. It still works there, so it may wait for a successor.
+    Constraints,
+    /// The node lacks its resources or its volume.
+    Resources,
+}
+
+/// Why a task must leave a node that otherwise keeps its tasks.
 ///
 /// Only changes to the node count. The updater handles changes to the service, step by step. `needs` are those of
 /// `spec_version`.
-pub(crate) fn is_unfit(
+pub(crate) fn misfit(
     view: &Store,
     capacity: &mut CapacityCache,
     spec_version: u64,
     needs: &NodeRequirements<'_>,
     task: &Task,
-) -> bool {
+) -> Option<Misfit> {
     if task.status.state.is_terminal() || !task.is_wanted() {
-        return false;
+        return None;
     }
-    let Some(node) = task.placed_on().and_then(|id| view.node(id)) else {
-        return false;
-    };
+    let node = view.node(task.placed_on()?)?;
     if node.status.state == NodeState::Down || node.spec.availability != Availability::Active {
-        return false;
+        return None;
     }
-    breaks_constraints(spec_version, needs, task, node)
-        || reads_another_volume(view, task, node)
-        || capacity.lack(view, task, node)
+    if reads_another_volume(view, task, node) || capacity.lack(view, task, node) {
+        return Some(Misfit::Resources);
+    }
+    breaks_constraints(spec_version, needs, task, node).then_some(Misfit::Constraints)
 }
 
 /// The task was placed before the volume that it reads was claimed on another node. A writer stays: its own volume has

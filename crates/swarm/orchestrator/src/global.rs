@@ -2,7 +2,7 @@
 
 use crate::plan::ServicePlan;
 use crate::slot::{self, Refill};
-use crate::{Context, enforcer, silence, updater};
+use crate::{Context, silence, updater};
 use model::node::Away;
 use model::{Availability, DesiredState, Node, NodeState, SlotKey};
 
@@ -86,11 +86,5 @@ pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
 
 /// Stops the tasks of a slot whose node should have none, and keeps them as history.
 pub(crate) fn leave(plan: &mut ServicePlan<'_>, slot: &SlotKey) {
-    let members = plan.slots.get(slot).into_iter().flatten();
-    let notices: Vec<_> = members
-        .filter(|m| m.is_evicted())
-        .filter_map(|m| m.task.as_deref().map(enforcer::notice))
-        .collect();
-    plan.decision.changes.extend(notices);
     plan.dismiss(slot, DesiredState::Shutdown, None);
 }

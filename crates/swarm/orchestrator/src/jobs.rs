@@ -8,7 +8,7 @@
 use crate::global::{self, NodeEligibility};
 use crate::plan::{Member, PlacementState, ServicePlan, Start};
 use crate::slot::{self, Refill};
-use crate::{Context, schedule};
+use crate::{Context, replace, schedule};
 use model::service::UpdateState;
 use model::{DesiredState, SlotKey, TaskState};
 
@@ -20,7 +20,9 @@ pub(crate) fn reconcile(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     } else {
         run(ctx, plan);
     }
-    slot::finish(ctx, plan, |_, _| {});
+    slot::finish(ctx, plan, |ctx, plan| {
+        replace::advance(ctx, plan, replace::leaving_slots(plan), |_, _| true);
+    });
     schedule::advance(ctx, plan);
 }
 

@@ -6,7 +6,7 @@
 //!
 //! Each slot has one owner: a single pass over a service decides on the restart, move, update and removal of each slot,
 //! so these cannot race. [`replicated`], [`global`] and [`jobs`] decide which slots should exist. They share the rules
-//! for a slot's task: [`slot`], [`restart`], [`updater`], [`drain`], [`enforcer`] and [`reaper`].
+//! for a slot's task: [`slot`], [`restart`], [`replace`], [`updater`], [`drain`], [`enforcer`] and [`reaper`].
 //!
 //! The caller keeps a map from service to wake-up time. [`Decision::wake`] holds the next time, if any, of each
 //! reconciled service, and replaces its entry in that map. When a time is reached, the caller marks the service in
@@ -27,6 +27,7 @@ mod plan;
 mod readiness;
 mod reaper;
 mod reason;
+mod replace;
 mod replicated;
 mod restart;
 mod schedule;
@@ -40,9 +41,10 @@ mod words;
 pub use calendar::Calendar;
 pub use claims::claims_to_adopt;
 pub use dependencies::circular;
-pub use drain::exclusive_mounts;
 pub use readiness::{Readiness, failed_tasks, initializes, readiness};
 pub use reason::waits_for;
+pub use replace::order::exclusive_mounts;
+pub use replace::trial::{has_open_trial, is_too_young};
 pub use restart::{backs_off, waiting_reason};
 pub use silence::silence_reason;
 pub use stop_delay::stop_delay_reason;

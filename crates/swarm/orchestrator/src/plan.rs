@@ -1,8 +1,8 @@
 //! A service as it will be once the changes decided so far are applied. The rules read and write this view.
 
 use crate::dirty::{Difference, difference, misses_routes};
-use crate::drain::Moves;
-use crate::enforcer::{self, CapacityCache};
+use crate::drain::{self, Moves};
+use crate::enforcer::{self, CapacityCache, Misfit};
 use crate::silence::{self, WaitEnd};
 use crate::suits::NodeRequirements;
 use crate::{Context, Decision};
@@ -11,9 +11,10 @@ use model::node::Away;
 use model::service::UpdateStatus;
 use model::task::PENDING_MESSAGE;
 use model::{
-    Availability, Change, DesiredState, NewTask, Node, NodeState, Service, SlotKey, Task, TaskId,
-    TaskState, TaskStatus, Timestamp,
+    Availability, Change, DesiredState, NewTask, Node, NodeState, Service, ServiceSpec, SlotKey,
+    Task, TaskId, TaskState, TaskStatus, Timestamp,
 };
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
@@ -55,6 +56,17 @@ impl Member {
     pub(crate) fn is_running(&self) -> bool {
         self.state() == TaskState::Running
     }
+    pub(crate) fn has_run(&self) -> bool {
+        self.task.as_ref().is_some_and(|t| t.running_at.is_some())
+    }
+    /// See [`Task::is_refused`].
+    pub(crate) fn is_refused(&self) -> bool {
+        self.task.as_ref().is_some_and(|t| t.is_refused())
+    }
+    /// Whether it waits for its turn to leave its node, or for its successor.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_wanted() && !self.is_over() && self.placement == PlacementState::Leaving
+    }
     /// Whether it is marked for replacement although its template is current.
     pub(crate) fn is_marked(&self) -> bool {
         self.task.as_ref().is_some_and(|t| t.replace.is_some())
@@ -65,7 +77,7 @@ impl Member {
     }
     /// Whether it must leave its node immediately because the node has changed.
     pub(crate) fn is_evicted(&self) -> bool {
-        self.unfit && self.is_wanted()
+        self.unfit && self.is_wanted() && self.placement != PlacementState::Leaving
     }
     /// Whether it has, or may yet have, a process on a node that is not lost.
     pub(crate) fn may_run(&self) -> bool {
@@ -86,9 +98,10 @@ pub(crate) enum PlacementState {
     None,
     /// On a node that keeps it.
     Held,
-    /// On a node that is being drained, or with a volume that is paused for a move or a backup: it must leave at once.
+    /// On a node that shuts down or does not keep it during a drain, or with a volume that is paused for a move or a backup:
+    /// it must leave at once.
     Draining,
-    /// On a node that is being drained gradually: it leaves when its turn comes.
+    /// On a node that is being drained, or that no longer meets its constraints: it leaves when its turn comes.
     Leaving,
     /// On a down node that the service waits for: it may still run there, and is not given up.
     Silent,
@@ -114,11 +127,12 @@ fn placement_of(now: Timestamp, view: &Store, service: &Service, task: &Task) ->
         }
         // The host stops its tasks, whatever the node's availability is.
         Some(node) if node.status.away == Away::Host => PlacementState::Draining,
-        Some(node) if node.spec.availability == Availability::Drain => match node.spec.drain {
-            // A task with a claim has nowhere to go: its turn would never end.
-            Some(_) if !is_claimed() => PlacementState::Leaving,
-            _ => PlacementState::Draining,
-        },
+        Some(node) if node.spec.availability == Availability::Drain => {
+            match drain::leaves_in_turn(view, service, node, task) {
+                true => PlacementState::Leaving,
+                false => PlacementState::Draining,
+            }
+        }
         Some(_) => PlacementState::Held,
     }
 }
@@ -138,6 +152,10 @@ pub(crate) struct ServicePlan<'a> {
     pub(crate) slots: BTreeMap<SlotKey, Vec<Member>>,
     pub(crate) decision: &'a mut Decision,
     pub(crate) moves: &'a mut Moves,
+    /// The earlier spec version that some slots keep while their tasks move.
+    kept_versions: BTreeMap<SlotKey, u64>,
+    /// For the spec versions that [`crate::replace::order`] has examined, whether their tasks must not overlap.
+    pub(crate) exclusive: RefCell<BTreeMap<u64, bool>>,
     status: Option<UpdateStatus>,
 }
 
@@ -176,21 +194,34 @@ impl<'a> ServicePlan<'a> {
                     }
                     _ => (service.spec_version, &needs),
                 };
+                let misfit = enforcer::misfit(view, capacity, rules.0, rules.1, task);
+                let placement = match placement_of(now, view, service, task) {
+                    PlacementState::Held
+                        if misfit == Some(Misfit::Constraints)
+                            && drain::is_worth_keeping(service, task) =>
+                    {
+                        PlacementState::Leaving
+                    }
+                    placement => placement,
+                };
                 Member {
                     id: task.id.clone(),
                     desired: task.desired,
                     start_after: task.start_after,
                     dirty: match difference {
                         Difference::None => false,
-                        Difference::Placement => !node.is_some_and(|node| needs.allow(node)),
+                        // If the node has changed instead, the task's move is no update.
+                        Difference::Placement => {
+                            misfit.is_none() && !node.is_some_and(|node| needs.allow(node))
+                        }
                         Difference::Whole => true,
                     },
                     current: difference == Difference::None,
                     counted: task.failure_counted,
                     is_stop_delayed: false,
-                    placement: placement_of(now, view, service, task),
+                    placement,
                     predecessor: task.predecessor.clone(),
-                    unfit: enforcer::is_unfit(view, capacity, rules.0, rules.1, task),
+                    unfit: misfit.is_some(),
                     task: Some(task.clone()),
                 }
             });
@@ -206,6 +237,8 @@ impl<'a> ServicePlan<'a> {
             slots,
             decision,
             moves,
+            kept_versions: BTreeMap::new(),
+            exclusive: RefCell::default(),
             status: service.update_status.clone(),
         }
     }
@@ -223,8 +256,23 @@ impl<'a> ServicePlan<'a> {
 
     /// The spec version of a slot's new tasks.
     pub(crate) fn version_of(&self, slot: &SlotKey) -> u64 {
+        let stable = self.stable_in(slot).map(|canary| canary.stable_version);
+        let kept = self.kept_versions.get(slot).copied();
+        kept.or(stable).unwrap_or(self.service.spec_version)
+    }
+
+    /// The spec that a slot follows: the service's, or the stable one.
+    pub(crate) fn spec_of(&self, slot: &SlotKey) -> &'a ServiceSpec {
         let stable = self.stable_in(slot);
-        stable.map_or(self.service.spec_version, |canary| canary.stable_version)
+        stable.map_or(&self.service.spec, |canary| &canary.stable)
+    }
+
+    /// Makes the tasks of an earlier spec version the up-to-date ones of a slot, for this pass.
+    pub(crate) fn keep_spec(&mut self, slot: &SlotKey, version: u64) {
+        self.kept_versions.insert(slot.clone(), version);
+        for member in self.slots.get_mut(slot).into_iter().flatten() {
+            member.dirty = !member.is_of(version);
+        }
     }
 
     /// What a global service requires of this node.
@@ -295,6 +343,13 @@ impl<'a> ServicePlan<'a> {
         if member.desired >= desired {
             return;
         }
+        // A task with an error gets no requests, so the reason is recorded only now.
+        let task = member
+            .task
+            .as_deref()
+            .filter(|_| member.unfit && member.is_wanted());
+        let task = task.filter(|_| desired == DesiredState::Shutdown);
+        self.decision.changes.extend(task.map(enforcer::notice));
         member.desired = desired;
         self.decision.changes.push(Change::SetDesired {
             id: member.id.clone(),
@@ -358,10 +413,14 @@ impl<'a> ServicePlan<'a> {
             let change = Change::SetPredecessor { id, predecessor };
             self.decision.changes.push(change);
         }
-        let stable = self.stable_in(slot);
-        let spec = stable.map_or(&self.service.spec, |canary| &canary.stable);
+        let (spec, is_copy) = (self.spec_of(slot), self.kept_versions.contains_key(slot));
         let lends = self.service.handover.lent_ports().next().is_some();
-        if !lends && !spec.joins_ingress() && spec.task.joined_networks().next().is_none() {
+        let current = !is_copy && !self.is_stable(slot);
+        if !lends
+            && !is_copy
+            && !spec.joins_ingress()
+            && spec.task.joined_networks().next().is_none()
+        {
             // The task needs no allocation, so the scheduler need not wait for another write.
             self.decision.changes.push(Change::SetTaskStatus {
                 id: id.clone(),
@@ -377,7 +436,7 @@ impl<'a> ServicePlan<'a> {
             desired,
             start_after,
             dirty: false,
-            current: stable.is_none(),
+            current,
             counted: false,
             is_stop_delayed: false,
             placement: PlacementState::None,

@@ -74,6 +74,8 @@ pub(crate) fn trim(plan: &mut ServicePlan<'_>) {
     let is_job = plan.service.spec.mode.is_job();
     let oldest_run = is_job.then(|| oldest_run(plan)).flatten();
     let under_way = plan.status().is_some_and(|s| s.state.is_under_way());
+    let is_due = |m: &Member| m.is_leaving() || (m.is_wanted() && m.is_marked());
+    let has_more_to_move = plan.slots.values().flatten().any(is_due);
     let mut forget = Vec::new();
     for members in plan.slots.values() {
         let (removed, kept): (Vec<&Member>, Vec<&Member>) = members
@@ -97,14 +99,18 @@ pub(crate) fn trim(plan: &mut ServicePlan<'_>) {
         }
         let surplus = kept.len().saturating_sub(limit);
         let youngest = kept.last().map(|m| m.id.clone());
-        let newest_run = kept.iter().rposition(|m| has_run(m));
+        let newest_run = kept.iter().rposition(|m| m.has_run());
         // An update's progress is derived from when each slot first ran, and its deadline from the first attempt.
-        let of_this_update = |m: &&Member| m.is_of(plan.service.spec_version) && has_run(m);
+        let of_this_update = |m: &&Member| m.is_of(plan.service.spec_version) && m.has_run();
         let first_run = kept.iter().position(of_this_update).filter(|_| under_way);
         let first_attempt = updater::first_attempt(plan, members).filter(|_| under_way);
         let history = kept.into_iter().enumerate().filter(|(index, m)| {
             let is_turn = is_turn(plan, m) && newest_run.is_none_or(|run| run <= *index);
+            // It tells the budget that a planned step has left the slot without a running task.
+            let was_taken_out =
+                has_more_to_move && newest_run == Some(*index) && m.state() == TaskState::Shutdown;
             let is_read = is_turn
+                || was_taken_out
                 || first_run == Some(*index)
                 || first_attempt.is_some_and(|it| it.id == m.id);
             !m.is_wanted() && Some(&m.id) != youngest.as_ref() && is_only_a_record(m) && !is_read
@@ -145,11 +151,6 @@ fn is_only_a_record(member: &Member) -> bool {
 
 fn is_failure(member: &Member) -> bool {
     !member.is_wanted() && member.is_over() && member.state() != TaskState::Complete
-}
-
-fn has_run(member: &Member) -> bool {
-    let task = member.task.as_ref();
-    task.is_some_and(|t| t.running_at.is_some())
 }
 
 /// Whether the task left a gradually drained node. Its turn lasts until its replacement has run, and is derived from

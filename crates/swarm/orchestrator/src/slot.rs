@@ -2,7 +2,7 @@
 
 use crate::plan::{Member, PlacementState, ServicePlan, Start, closing_status};
 use crate::restart::{self, RestartDecision, Retry};
-use crate::{Context, claims, drain, enforcer, jobs, reaper, stop_delay, updater};
+use crate::{Context, claims, jobs, reaper, replace, stop_delay, updater};
 use model::{DesiredState, NodeState, SlotKey, TaskState};
 
 /// Ends the tasks on which no agent will ever report: unwanted tasks that never got a node, and tasks of nodes that are
@@ -53,7 +53,7 @@ pub(crate) enum Refill {
     No,
 }
 
-/// Replaces ended tasks according to their restart policy. Tasks on lost, drained or unsuitable nodes are replaced
+/// Replaces ended tasks according to their restart policy. Tasks that must leave their nodes at once are replaced
 /// immediately, because the restart delay only applies to tasks that fail by themselves.
 pub(crate) fn renew(
     ctx: &mut Context<'_>,
@@ -70,8 +70,7 @@ pub(crate) fn renew(
         }
         let over = member.is_over();
         let dirty = member.dirty;
-        let evicted = member.is_evicted();
-        let displaced = evicted
+        let displaced = member.is_evicted()
             || (!over
                 && matches!(
                     member.placement,
@@ -89,9 +88,6 @@ pub(crate) fn renew(
             continue;
         }
         let task = member.task.clone();
-        if let Some(task) = task.as_ref().filter(|_| evicted) {
-            plan.decision.changes.push(enforcer::notice(task));
-        }
         plan.set_desired(slot, at, DesiredState::Shutdown);
         let others = plan.slots[slot].iter().any(|m| m.is_wanted());
         if others || refill == Refill::No {
@@ -139,16 +135,16 @@ pub(crate) fn refill(ctx: &Context<'_>, plan: &ServicePlan<'_>, slot: &SlotKey) 
     }
 }
 
-/// The final steps of the pass over any service. Only `replace` depends on the service's mode.
+/// The final steps of the pass over any service. Only `advance` depends on the service's mode.
 pub(crate) fn finish(
     ctx: &mut Context<'_>,
     plan: &mut ServicePlan<'_>,
-    replace: impl FnOnce(&mut Context<'_>, &mut ServicePlan<'_>),
+    advance: impl FnOnce(&mut Context<'_>, &mut ServicePlan<'_>),
 ) {
     claims::keep(plan);
-    updater::settle(plan);
-    drain::advance(ctx, plan);
-    replace(ctx, plan);
+    replace::keep_specs_of_leaving_tasks(plan);
+    replace::settle(plan);
+    advance(ctx, plan);
     restart::retry_early(ctx, plan);
     stop_delay::decide(plan);
     start_replacements(ctx, plan);

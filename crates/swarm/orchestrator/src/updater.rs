@@ -1,21 +1,20 @@
 //! Rolling updates and requested replacements. Progress and failures are stored in the service's update status and in
 //! its tasks.
 //!
-//! An update uses the update configuration, and a rollback uses the rollback configuration. Tasks that are marked for
+//! [`crate::replace`] replaces the tasks. An update uses the update configuration, and a rollback uses the rollback configuration. Tasks that are marked for
 //! replacement go through the same steps with the update configuration, but that is not an update: the status does not
 //! show them, and a paused update does not stop them.
 
 mod canary;
-mod slots;
 mod watch;
 
 pub(crate) use canary::choose as choose_canaries;
-pub(crate) use slots::{may_take_over, prepare_successor, replace_slot, settle};
 pub(crate) use watch::{MonitorOutcome, first_attempt, watch};
 
 use crate::Context;
 use crate::global::{self, NodeEligibility};
-use crate::plan::{Member, PlacementState, ServicePlan};
+use crate::plan::{Member, ServicePlan};
+use crate::replace::{self, Budget, Step, order, trial};
 use crate::{restart, slot};
 use model::service::{FailureAction, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
 use model::{SlotKey, Timestamp};
@@ -25,19 +24,19 @@ use std::time::Duration;
 const MONITOR_BEYOND_DELAY: Duration = Duration::from_secs(1);
 
 /// The configuration under which slots are replaced now.
-fn config(plan: &ServicePlan<'_>) -> UpdateConfig {
+pub(crate) fn config(plan: &ServicePlan<'_>) -> UpdateConfig {
     match plan.status().map(|s| s.state) {
         Some(UpdateState::RollbackStarted) => plan.service.spec.rollback_config(),
         _ => plan.service.spec.update_config(),
     }
 }
 
-/// Whether a task may now start beside the one that it replaces.
+/// Whether the service's spec lets each task start beside the one that it replaces.
 pub(crate) fn is_start_first(plan: &ServicePlan<'_>) -> bool {
-    config(plan).order == Some(UpdateOrder::StartFirst)
+    order::written(plan) == Some(UpdateOrder::StartFirst)
 }
 
-fn is_paused(plan: &ServicePlan<'_>) -> bool {
+pub(crate) fn is_paused(plan: &ServicePlan<'_>) -> bool {
     let paused = [UpdateState::Paused, UpdateState::RollbackPaused];
     plan.status().is_some_and(|s| paused.contains(&s.state))
 }
@@ -56,38 +55,33 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
         watch::skip_earlier_failures(plan);
         plan.set_status(initial_status(ctx.now, outdated.len()));
     }
-    let marked = marked_slots(plan);
-    if under_way.is_none() && outdated.is_empty() && marked.is_empty() && !has_canaries {
-        return;
-    }
     let nothing_outdated = outdated.is_empty();
     let mut due = outdated;
-    due.extend(marked);
-    // Slots that are already out of service go first: replacing them stops nothing.
-    due.sort_by_cached_key(|slot| (slots::has_running(&plan.slots[slot]), slot.clone()));
-    due.dedup();
-    // Slots that leave a gradually drained node get the new spec when they move.
-    due.retain(|slot| {
-        let mut wanted = plan.slots[slot].iter().filter(|m| m.is_wanted());
-        !wanted.any(|m| m.placement == PlacementState::Leaving)
-    });
+    due.extend(marked_slots(plan));
+    due.extend(replace::leaving_slots(plan));
     if has_canaries {
         let is_new = |slot: &mut SlotKey| {
             let mut wanted = plan.slots[&*slot].iter().filter(|m| m.is_wanted());
-            !plan.is_stable(slot) && !wanted.any(|m| m.current && m.is_marked())
+            !plan.is_stable(slot) && !wanted.any(|m| m.current && m.is_stale())
         };
         let first: Vec<SlotKey> = due.extract_if(.., is_new).collect();
         // Stable tasks that keep failing must not delay the canaries, which may be their fix.
         let counts = |plan: &ServicePlan<'_>, slot: &SlotKey| {
-            !plan.is_stable(slot) || plan.slots[slot].iter().any(|m| m.dirty || m.is_marked())
+            let changes = |m: &Member| m.dirty || m.is_marked() || m.is_leaving();
+            !plan.is_stable(slot) || plan.slots[slot].iter().any(changes)
         };
-        slots::replace(ctx, plan, &config, &first, counts);
+        replace::advance(ctx, plan, first, counts);
     }
-    let busy = slots::replace(ctx, plan, &config, &due, |_, _| true);
+    replace::advance(ctx, plan, due, |_, _| true);
     if has_canaries {
         canary::report(plan);
-    } else if let Some(status) = under_way.filter(|_| nothing_outdated && busy == 0) {
-        complete(ctx, plan, &config, status);
+    } else if let Some(status) = under_way.filter(|_| nothing_outdated) {
+        let budget = Budget::of(plan, Step::Update, |_, _| true);
+        if let Some(at) = budget.wake_at() {
+            plan.wake_at(at);
+        } else if budget.is_unused() {
+            complete(ctx, plan, &config, status);
+        }
     }
 }
 
@@ -157,7 +151,13 @@ fn complete(
     config: &UpdateConfig,
     mut status: UpdateStatus,
 ) {
-    let replaced_at = *status.replaced_at.get_or_insert(ctx.now);
+    let replaced_at = *status.replaced_at.get_or_insert_with(|| {
+        // The last task may have been the one on trial, and has then been monitored already.
+        let tasks = plan.slots.values().flatten().filter(|m| m.is_wanted());
+        let last = tasks.filter_map(|m| m.task.as_ref()?.running_at).max();
+        let last = last.filter(|at| status.started_at <= Some(*at) && trial::applies(plan));
+        last.map_or(ctx.now, |at| ctx.now.min(at + config.delay))
+    });
     let monitor = match config.failure_action {
         FailureAction::Continue => Duration::ZERO,
         FailureAction::Pause | FailureAction::Rollback if config.delay >= config.monitor() => {

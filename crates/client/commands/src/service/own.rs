@@ -28,7 +28,7 @@ pub(super) struct OwnFlags {
     /// Give the containers an API socket with the monitor's read-only rights at this path; '' for none
     #[arg(long, value_name = "PATH")]
     pub monitor_socket: Option<String>,
-    /// Time without progress after which an update fails, 0 for no deadline (default 0s)
+    /// Time without progress after which an update fails, 0 for the default (default 10m)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub progress_deadline: Option<i64>,
     /// Number of tasks that an update replaces before it waits for 'service promote', 0 for no wait (default 0)

@@ -371,13 +371,13 @@ pub(crate) async fn warn_of_drain(session: &mut Session, node: &str) {
     for claim in claims.filter(|claim| claim.node_id == node) {
         if leaves_by_itself(session, &claim).await {
             session.console.line_err(format!(
-                "volume {} moves to its standby, and its tasks stop until then: 'starling volume ls' shows the move",
+                "volume {} moves to its standby, and its tasks pause for the last copy: 'starling volume ls' shows the move",
                 claim.volume
             ));
             continue;
         }
         session.console.line_err(format!(
-            "WARNING: volume {} of service {} is on {}: its tasks stop, and wait until the node is active again or 'starling volume move' has moved it",
+            "WARNING: volume {} of service {} is on {}: its tasks stay there until 'starling volume move' has moved it, unless the drain has '--order stop-first'",
             claim.volume, claim.service, claim.host
         ));
     }

@@ -165,7 +165,11 @@ pub(super) fn predict(
                 .push(format!("no other node can hold address {ip}")),
         }
     }
-    let drain = vec![set_availability(node, Availability::Drain, None)];
+    let drain = vec![set_availability(
+        node,
+        Availability::Drain,
+        Some(super::steps::START_FIRST),
+    )];
     let simulates = simulates && !view.is_out_of_budget();
     let drained = simulates
         .then(|| crate::plan::outcome(view, facts.now, &facts.limits, drain))

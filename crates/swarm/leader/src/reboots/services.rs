@@ -88,7 +88,8 @@ impl Departure<'_> {
         let mut slot = drained
             .tasks_in_slot(&task.service, &task.slot_key())
             .iter();
-        slot.find(|next| next.is_wanted() && next.holds_resources())
+        let is_elsewhere = |next: &Task| next.placed_on() != Some(&self.node.id);
+        slot.find(|next| next.is_wanted() && next.holds_resources() && is_elsewhere(next))
             .map(AsRef::as_ref)
     }
 

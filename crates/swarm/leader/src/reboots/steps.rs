@@ -22,10 +22,15 @@ use store::Store;
 const NEW_LEADER_GRACE: Duration = Duration::from_secs(30);
 /// The characters of a reason, which may quote a host.
 const MAX_REASON: usize = 600;
-/// The drain of a reboot moves all tasks at once. With a limit, a task that fits on no other node would hold up the rest.
-const START_FIRST: DrainConfig = DrainConfig {
+/// The drain of a reboot moves the tasks of all services at once.
+pub(super) const START_FIRST: DrainConfig = DrainConfig {
     parallelism: 0,
     order: Some(UpdateOrder::StartFirst),
+};
+/// Stops the tasks that the drain has left, because they fit on no other node.
+const STOP_FIRST: DrainConfig = DrainConfig {
+    parallelism: 0,
+    order: Some(UpdateOrder::StopFirst),
 };
 
 struct Turn<'a> {
@@ -290,7 +295,11 @@ impl Turn<'_> {
         self.accept_pause(last.map(|task| forecast::nowhere_else(&task.service_name)))?;
         Ok(self.propose(
             self.at(Step::Stopping),
-            vec![set_availability(node, Availability::Drain, None)],
+            vec![set_availability(
+                node,
+                Availability::Drain,
+                Some(STOP_FIRST),
+            )],
         ))
     }
 

@@ -167,18 +167,47 @@ fn a_claimed_task_waits_for_its_down_node_even_during_an_update() {
     assert_ne!(harness.running(&id), before);
 }
 
+impl Harness {
+    /// Drains a node with the order stop-first.
+    pub(super) fn evict(&mut self, node: &str) {
+        let node = self.store.node(&node.into()).unwrap().clone();
+        let spec = NodeSpec {
+            availability: Availability::Drain,
+            drain: Some(DrainConfig {
+                parallelism: 0,
+                order: Some(UpdateOrder::StopFirst),
+            }),
+            ..node.spec.clone()
+        };
+        let (id, version) = (node.id.clone(), node.meta.version);
+        self.execute(Write::UpdateNode { id, version, spec })
+            .unwrap();
+        self.settle();
+    }
+}
+
 #[test]
-fn a_drain_stops_a_claimed_task_and_moves_the_others() {
+fn a_drain_keeps_a_claimed_task_and_moves_the_others() {
     let (mut harness, id) = harness_with_db();
     let web = harness.start(replicated("web", 6));
     harness.set_availability("a", Availability::Drain);
     assert_eq!(
         (harness.placements(&id), harness.placements(&web)),
-        ("".into(), "b:3 c:3".into())
+        ("a:1".into(), "b:3 c:3".into())
     );
     let waits = "host-a is drained (waits for volume data on host host-a)";
-    assert_eq!(harness.reason(&id), waits);
+    let problems = |h: &Harness| {
+        let found = problems::of_service(&h.store, h.store.service(&id).unwrap(), h.now);
+        Vec::from_iter(found.into_iter().map(|it| it.text))
+    };
+    assert_eq!(
+        problems(&harness),
+        [format!(
+            "a task of service db cannot leave host-a, and keeps running there ({waits})"
+        )]
+    );
     harness.set_availability("a", Availability::Active);
+    assert_eq!(problems(&harness), [""; 0]);
     assert_eq!(harness.placements(&id), "a:1");
 }
 
@@ -438,7 +467,7 @@ fn a_start_first_update_starts_nothing_beside_a_task_on_a_silent_host() {
 #[test]
 fn a_task_that_is_placed_while_its_claim_is_given_up_gets_a_new_claim() {
     let (mut harness, id) = harness_with_db();
-    harness.set_availability("a", Availability::Drain);
+    harness.evict("a");
     let node = harness.store.node(&"a".into()).unwrap().clone();
     harness.send(Write::UpdateNode {
         id: node.id.clone(),

@@ -92,7 +92,7 @@ fn a_full_disk_does_not_hold_up_the_update_of_a_global_service() {
 #[test]
 fn a_stopped_task_starts_beside_its_data_although_the_disk_is_nearly_full() {
     let (mut harness, id) = harness_with_db();
-    harness.set_availability("a", Availability::Drain);
+    harness.evict("a");
     assert_eq!(harness.placements(&id), "");
     harness.fill_disk("a");
     harness.set_availability("a", Availability::Active);

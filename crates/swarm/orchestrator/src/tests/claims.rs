@@ -180,8 +180,10 @@ fn a_claimed_task_waits_for_its_down_node_and_takes_no_turn_in_a_drain() {
     world.create_as("web", Mode::Replicated { replicas: Some(2) }, |_| {});
     world.node("n2", NodeState::Ready, Availability::Active);
     world.drain("n1", 1, UpdateOrder::StartFirst);
-    world.check("1:shutdown,pending(running)");
+    world.check("1:running,pending(ready)");
     assert_eq!(world.on("n2"), 2);
+    world.drain("n1", 1, UpdateOrder::StopFirst);
+    world.check("1:shutdown,pending(running)");
 }
 
 #[test]

@@ -63,7 +63,7 @@ fn the_first_start_waits_for_health() {
         assert_status(&world, UpdateState::Updating, "waits for db to be healthy");
         world.update_as("db", |s| image(s, "good"));
         world.check("");
-        world.advance(5 * SECOND);
+        world.advance(10 * SECOND);
         world.check("1:running 2:running");
         assert_eq!(world.update_state(), None);
     }
@@ -112,7 +112,7 @@ fn a_task_lost_before_the_migration_returns_with_the_old_spec() {
     assert_eq!(images(&world), ["good"; 3]);
 
     world.update_as("migrate", |s| image(s, "short"));
-    world.advance(5 * SECOND);
+    world.advance(10 * SECOND);
     assert_eq!(images(&world), ["v3"; 3]);
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
 }
@@ -131,6 +131,7 @@ fn a_rollback_ends_the_wait_without_deploying_a_held_spec() {
     assert_eq!(world.service().spec.task.container.image, "good");
     world.update(|s| image(s, "v2"));
     world.update(|s| s.depends_on.clear());
+    world.advance(5 * SECOND);
     assert_eq!(images(&world), ["v2"; 2]);
 }
 

@@ -23,6 +23,9 @@ fn drain_parallelism_applies_across_services() {
     ] {
         let mut world = World::new();
         two_services(&mut world);
+        for name in ["a", "b"] {
+            world.update_as(name, |s| s.update = config(|c| c.parallelism = 0));
+        }
         assert_eq!(world.on("n2"), 4);
         world.fewest_running = Some(usize::MAX);
         world.most_moving = Some(0);
@@ -46,12 +49,12 @@ fn drain_parallelism_applies_across_services() {
 }
 
 #[test]
-fn a_plain_drain_moves_all_tasks_together() {
+fn a_plain_drain_moves_one_task_of_each_service_at_a_time() {
     let mut world = World::new();
     two_services(&mut world);
     world.fewest_running = Some(usize::MAX);
     world.node("n2", NodeState::Ready, Availability::Drain);
-    assert_eq!((world.on("n2"), world.fewest_running), (0, Some(8)));
+    assert_eq!((world.on("n2"), world.fewest_running), (0, Some(10)));
 }
 
 #[test]

@@ -10,7 +10,7 @@ fn with_ssd() -> World {
 }
 
 #[test]
-fn removing_a_label_evicts_tasks_immediately() {
+fn removing_a_label_moves_tasks_and_says_why() {
     let mut world = with_ssd();
     world.create(4, |s| constraints(s, &["node.labels.disk==ssd"]));
     world.create_as("other", Mode::Replicated { replicas: Some(3) }, |_| {});
@@ -18,13 +18,13 @@ fn removing_a_label_evicts_tasks_immediately() {
     world.label("n1", "disk=");
     assert_eq!(
         world.on("n2"),
-        2 + 2 + 1,
-        "replacements are prepared: {}",
+        2 + 1 + 1,
+        "a replacement is prepared: {}",
         world.show()
     );
     let evicted = world.store.tasks_on_node(&NodeId::from("n1"));
     let evicted = evicted.filter(|t| t.status.error == "assigned node no longer meets constraints");
-    assert_eq!(evicted.count(), 2);
+    assert_eq!(evicted.count(), 1);
     world.silent.clear();
     world.settle();
     assert_eq!((world.on("n1"), world.on("n2"), world.running()), (1, 5, 7));
@@ -71,6 +71,7 @@ fn a_service_change_is_left_to_the_updater() {
     });
     world.fewest_running = Some(usize::MAX);
     world.update(|s| constraints(s, &["node.id!=n2"]));
+    world.advance(5 * super::SECOND);
     assert_eq!((world.on("n2"), world.fewest_running), (0, Some(6)));
 }
 
@@ -96,7 +97,7 @@ fn kept_by_a_constraint(world: &mut World, replicas: u64) {
 }
 
 #[test]
-fn tasks_that_were_kept_by_new_constraints_leave_together() {
+fn tasks_that_were_kept_by_new_constraints_leave_in_turn() {
     let mut world = World::new();
     kept_by_a_constraint(&mut world, 9);
     world.change_leader();
@@ -104,7 +105,7 @@ fn tasks_that_were_kept_by_new_constraints_leave_together() {
     world.label("n1", "disk=hdd");
     let leaving = world.store.tasks_on_node(&NodeId::from("n1"));
     let wanted = leaving.filter(|t| t.is_wanted()).count();
-    assert_eq!(wanted, 0, "all are evicted together: {}", world.show());
+    assert_eq!(wanted, 2, "{}", world.show());
     world.silent.clear();
     world.settle();
     assert_eq!((world.on("n1"), world.running()), (0, 9));
@@ -112,21 +113,22 @@ fn tasks_that_were_kept_by_new_constraints_leave_together() {
 }
 
 #[test]
-fn tasks_are_evicted_even_if_no_node_fits() {
+fn tasks_stay_while_no_node_fits() {
     let mut world = World::new();
     kept_by_a_constraint(&mut world, 6);
     for node in ["n2", "n3"] {
         world.node(node, NodeState::Ready, Availability::Pause);
     }
     world.label("n1", "disk=hdd");
-    assert_eq!(world.on("n1"), 0, "{}", world.show());
+    assert_eq!(world.on("n1"), 2, "{}", world.show());
     assert_eq!(world.store.pending_tasks().count(), 2);
     world.label("n1", "disk=ssd");
     assert_eq!((world.on("n1"), world.running()), (2, 6));
+    assert_eq!(world.store.pending_tasks().count(), 0);
 }
 
 #[test]
-fn tasks_are_evicted_during_a_running_or_paused_update() {
+fn tasks_stay_rather_than_get_a_spec_that_does_not_start() {
     for image in ["hung", "bad"] {
         let mut world = World::new();
         world.create(6, |_| {});
@@ -136,7 +138,7 @@ fn tasks_are_evicted_during_a_running_or_paused_update() {
         });
         let node = world.live(6).node.clone().expect("placed");
         world.label(node.as_str(), "disk=hdd");
-        assert_eq!(world.on(node.as_str()), 0, "{}", world.show());
+        assert_eq!(world.running(), 5, "{}", world.show());
     }
 }
 
@@ -147,6 +149,7 @@ fn a_node_change_before_the_constraints_is_left_to_the_updater() {
     world.label("n2", "disk=hdd");
     world.fewest_running = Some(usize::MAX);
     world.update(|s| constraints(s, &["node.labels.disk!=hdd"]));
+    world.advance(5 * super::SECOND);
     assert_eq!((world.on("n2"), world.fewest_running), (0, Some(5)));
 }
 
@@ -156,6 +159,7 @@ fn a_changed_node_description_is_enforced_too() {
     world.create(6, |_| {});
     world.update(|s| constraints(s, &["engine.labels.rack!=a"]));
     world.describe("n1", "rack=a");
+    world.advance(5 * super::SECOND);
     assert_eq!(
         (world.on("n1"), world.running()),
         (0, 6),
@@ -196,6 +200,7 @@ fn a_successor_on_another_node_needs_room_of_its_own() {
     let mut world = World::with_nodes(&["n1 mem:4", "n2 mem:1"]);
     world.create(1, |s| reserve(s, 3, &[]));
     world.describe("n2", "mem:4");
+    world.node("n1", NodeState::Ready, Availability::Pause);
     world.silent = vec![NodeId::from("n2")];
     world.update(force);
     let wanted = |world: &World| {

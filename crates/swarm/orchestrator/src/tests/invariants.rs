@@ -22,6 +22,8 @@ pub(super) struct Invariants {
     /// Services that have legitimately had two tasks in a slot.
     start_first: BTreeSet<ServiceId>,
     drained_start_first: bool,
+    /// Whether agents report what the choice of start-first needs.
+    pub(super) has_details: bool,
 }
 
 impl Invariants {
@@ -41,6 +43,9 @@ impl Invariants {
             if configs
                 .iter()
                 .any(|c| c.order == Some(UpdateOrder::StartFirst))
+                || (new.spec.update_config().order.is_none()
+                    && new.spec.replicas() > 1
+                    && self.has_details)
             {
                 self.start_first.insert(new.id.clone());
             }
@@ -82,8 +87,8 @@ impl Invariants {
         assert!(wait <= most * 2, "{task:?}");
     }
 
-    /// Checks a decision before it is applied: an update stops a running task only while fewer than `parallelism` slots
-    /// are out of service.
+    /// Checks a decision before it is applied: a planned step stops a running task only while fewer than `parallelism`
+    /// slots are out of service. Those that have failed, and those of a paused update, count only for an update.
     pub(super) fn decided(store: &Store, changes: &[Change]) {
         for service in store.services() {
             // A rollback that ends in this decision leaves marked tasks to the update configuration.
@@ -105,8 +110,9 @@ impl Invariants {
             }
             let after = After::of(store, &service.id, changes);
             if after.taken_out > 0 {
+                let excused = if after.updates { 0 } else { after.failed };
                 assert!(
-                    after.out <= parallelism as usize,
+                    after.out - excused <= parallelism as usize,
                     "{} slots are out of service in {}: {changes:#?}",
                     after.out,
                     service.id
@@ -194,6 +200,10 @@ struct After {
     taken_out: usize,
     /// Slots with a wanted task but no running one.
     out: usize,
+    /// Those of them that were already out, with a task that has failed or has no node, or in a paused update.
+    failed: usize,
+    /// Whether a task is stopped for a successor with another template.
+    updates: bool,
 }
 
 impl After {
@@ -215,6 +225,8 @@ impl After {
         let mut after = After {
             taken_out: 0,
             out: 0,
+            failed: 0,
+            updates: false,
         };
         for (slot, tasks) in store.slots_of_service(service) {
             let is_here = |new: &model::NewTask| {
@@ -255,7 +267,28 @@ impl After {
             let has_canaries = store.service(service).is_some_and(|s| s.canary.is_some());
             if (created && (ran || !(has_canaries && is_stable))) || !outdated {
                 after.out += 1;
+                let has_failed = |t: &Arc<Task>| {
+                    t.is_refused()
+                        || t.start_after.is_some()
+                        || matches!(
+                            t.status.state,
+                            TaskState::Complete | TaskState::Failed | TaskState::Rejected
+                        )
+                };
+                let status = store
+                    .service(service)
+                    .and_then(|s| s.update_status.as_ref());
+                let is_paused = status.is_some_and(|it| {
+                    matches!(it.state, UpdateState::Paused | UpdateState::RollbackPaused)
+                });
+                after.failed +=
+                    usize::from(!ran && (is_paused || tasks.iter().rev().take(2).any(has_failed)));
             }
+            let old = tasks.iter().find(runs).filter(|_| ran);
+            let new = tasks.iter().rfind(wanted_after);
+            after.updates |= old
+                .zip(new)
+                .is_some_and(|(old, new)| old.spec.container != new.spec.container);
             after.taken_out += usize::from(ran);
         }
         after

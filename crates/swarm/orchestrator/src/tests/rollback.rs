@@ -5,7 +5,6 @@ use super::{Behaviour, SECOND, World, config, restart};
 use model::service::{FailureAction, MAX_REVISIONS, RevisionCause, UpdateOrder, UpdateState};
 use model::task::RestartCondition;
 use model::{Change, Mode, TaskState, TaskStatus};
-use std::time::Duration;
 
 fn back(action: FailureAction) -> impl FnOnce(&mut model::ServiceSpec) {
     move |s| {
@@ -255,17 +254,6 @@ fn a_rollback_has_the_deadline_of_the_update_that_failed() {
 }
 
 #[test]
-fn without_a_deadline_an_update_waits_for_ever_as_in_docker() {
-    let mut world = World::new();
-    world.create(1, |s| {
-        s.update = config(|c| c.order = Some(UpdateOrder::StartFirst))
-    });
-    world.update(|s| image(s, "hung"));
-    world.advance(Duration::from_secs(48 * 3600));
-    assert_eq!(world.update_state(), Some(UpdateState::Updating));
-}
-
-#[test]
 fn the_deadline_counts_from_the_last_slot_and_allows_for_pauses() {
     let mut world = World::new();
     world.create(4, |s| {
@@ -292,7 +280,7 @@ fn a_task_that_finds_no_node_is_named_with_its_reason() {
         "{message}"
     );
     assert!(
-        message.ends_with(" is PENDING (pending task scheduling)"),
+        message.ends_with(" is PENDING (no suitable node)"),
         "{message}"
     );
     assert_eq!(world.update_state(), Some(UpdateState::Paused));

@@ -84,11 +84,8 @@ fn a_waiting_successor_is_withdrawn_when_the_update_pauses_or_becomes_start_firs
 }
 
 #[test]
-fn a_restart_keeps_the_task_meanwhile_only_if_its_disk_is_full() {
-    for (is_full, expected) in [
-        (false, "1:shutdown,pending(running)"),
-        (true, "1:running,pending(ready)"),
-    ] {
+fn a_restart_keeps_the_task_while_its_node_takes_no_other() {
+    for is_full in [false, true] {
         let mut world = World::with_nodes(&["n1"]);
         world.create(1, |_| {});
         world.node("n1", NodeState::Ready, Availability::Pause);
@@ -99,7 +96,7 @@ fn a_restart_keeps_the_task_meanwhile_only_if_its_disk_is_full() {
             reason,
         }]);
         world.settle();
-        world.check(expected);
+        world.check("1:running,pending(ready)");
     }
 }
 

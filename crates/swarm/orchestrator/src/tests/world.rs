@@ -1,15 +1,14 @@
 //! The scenarios' cluster. Its input (`n4 disk=ssd mem:8`) and output (`1:failed(shutdown),running`) are text.
 
+pub(super) use super::specs::{config, constraints, force, image, reserve, restart};
+
 use super::invariants::Invariants;
 use crate::suits::NodeRequirements;
 use crate::{Context, Decision, Limits, reconcile};
 use model::change::Proposal;
 use model::node::{DrainConfig, NodeDescription, NodeSpec, NodeStatus};
-use model::service::{Mode, RevisionCause, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
-use model::task::{
-    GenericResource, GenericValue, Placement, ResourceRequirements, Resources, RestartCondition,
-    RestartPolicy,
-};
+use model::service::{Mode, RevisionCause, UpdateOrder, UpdateState, UpdateStatus};
+use model::task::{ContainerDetails, ContainerStatus, GenericResource, GenericValue, Resources};
 use model::{
     Availability, Change, Cluster, ClusterId, ClusterSpec, DesiredState, IdSource, Meta, Node,
     NodeId, NodeState, Role, Service, ServiceId, ServiceSpec, SlotKey, Task, TaskId, TaskSpec,
@@ -69,6 +68,8 @@ pub(super) struct World {
     pub(super) fewest_running: Option<usize>,
     /// The most slots with a wanted task that does not run, after any commit. Tracked only while it is `Some`.
     pub(super) most_moving: Option<usize>,
+    /// What agents report of the containers that they have started.
+    pub(super) details: Option<ContainerDetails>,
     pub(super) invariants: Invariants,
 }
 
@@ -76,6 +77,19 @@ impl World {
     /// Three nodes.
     pub(super) fn new() -> World {
         World::with_nodes(&["n1", "n2", "n3"])
+    }
+
+    /// With the newest format, and agents that report containers without volumes and with this health check.
+    pub(super) fn with_details(nodes: &[&str], probe_interval: Option<Duration>) -> World {
+        let mut world = World::with_nodes(nodes);
+        let format = model::Feature::ContainerDetails.format();
+        world.commit(vec![Change::RaiseFormat { format }]);
+        world.invariants.has_details = true;
+        world.details = Some(ContainerDetails {
+            probe_interval,
+            ..ContainerDetails::default()
+        });
+        world
     }
 
     pub(super) fn with_nodes(nodes: &[&str]) -> World {
@@ -96,6 +110,7 @@ impl World {
             ]),
             fewest_running: None,
             most_moving: None,
+            details: None,
             invariants: Invariants::default(),
         };
         let cluster = Cluster {
@@ -196,12 +211,15 @@ impl World {
         };
         let needs_another_pass = |change: &Change| match change {
             Change::UpdateService { .. } | Change::SetScheduleStatus { .. } => true,
-            // A pause changes which slots are canaries.
             Change::SetUpdateStatus { id, status, .. } => {
-                status
-                    .as_ref()
-                    .is_some_and(|it| it.state == UpdateState::Paused)
-                    && self.store.service(id).is_some_and(|it| it.canary.is_some())
+                match status.as_ref().map(|it| it.state) {
+                    // A pause changes which slots are canaries.
+                    Some(UpdateState::Paused) => {
+                        self.store.service(id).is_some_and(|it| it.canary.is_some())
+                    }
+                    // Other steps return to the order and the parallelism of updates.
+                    state => state == Some(UpdateState::RollbackCompleted),
+                }
             }
             // Its successor has shared its resources, and may now lack room.
             Change::SetDesired { id, .. } if is_predecessor(id) => true,
@@ -243,6 +261,12 @@ impl World {
     fn step(&self, task: &Task) -> Vec<Change> {
         let status = |state, error: &str| TaskStatus {
             error: error.into(),
+            container: (self.details.clone())
+                .filter(|_| state >= TaskState::Starting)
+                .map(|it| ContainerStatus {
+                    details: Some(it),
+                    ..ContainerStatus::default()
+                }),
             ..TaskStatus::new(state, self.now, "")
         };
         let to = |state, error: &str| {
@@ -255,7 +279,11 @@ impl World {
         let Some(node) = task.placed_on() else {
             return match state {
                 TaskState::New if task.is_wanted() => to(TaskState::Pending, ""),
-                TaskState::Pending if task.is_wanted() => self.place(task).into_iter().collect(),
+                TaskState::Pending if task.is_wanted() => match self.place(task) {
+                    Some(assignment) => vec![assignment],
+                    None if task.is_refused() => Vec::new(),
+                    None => to(TaskState::Pending, "no suitable node"),
+                },
                 _ => Vec::new(),
             };
         };
@@ -322,7 +350,14 @@ impl World {
             .filter(|node| node.spec.availability == Availability::Active)
             .filter(|node| claims().all(|it| it.node == node.id && !it.is_paused()))
             .filter(|node| needs.suit(node) && claim(node).is_some())
-            .filter(|node| store::fits(node, self.store.node_usage(&node.id).reserved, asked))
+            .filter(|node| {
+                let mut usage = self.store.node_usage(&node.id);
+                let old = self.store.predecessor(task);
+                if let Some(old) = old.filter(|old| old.node.as_ref() == Some(&node.id)) {
+                    usage.subtract(old);
+                }
+                store::fits(node, usage.reserved, asked)
+            })
             .min_by_key(|node| load(node))?;
         Some(Change::AssignTask {
             id: task.id.clone(),
@@ -609,11 +644,17 @@ impl World {
 
     #[track_caller]
     pub(super) fn end_at(&mut self, slot: &SlotKey, state: TaskState) {
-        let id = self.live_at(slot).id.clone();
-        self.commit(vec![Change::SetTaskStatus {
-            id,
-            status: TaskStatus::new(state, self.now, ""),
-        }]);
+        self.end_task(&self.live_at(slot).clone(), state);
+    }
+
+    #[track_caller]
+    pub(super) fn end_task(&mut self, task: &Task, state: TaskState) {
+        let status = TaskStatus {
+            container: task.status.container.clone(),
+            ..TaskStatus::new(state, self.now, "")
+        };
+        let id = task.id.clone();
+        self.commit(vec![Change::SetTaskStatus { id, status }]);
         self.settle();
     }
 
@@ -728,46 +769,4 @@ fn describe(text: &str) -> NodeDescription {
         }
     }
     description
-}
-
-pub(super) fn config(edit: impl FnOnce(&mut UpdateConfig)) -> Option<UpdateConfig> {
-    let mut config = UpdateConfig::default();
-    edit(&mut config);
-    Some(config)
-}
-pub(super) fn restart(spec: &mut ServiceSpec, condition: RestartCondition, max_attempts: u64) {
-    let task = Arc::make_mut(&mut spec.task);
-    task.restart = Some(RestartPolicy {
-        condition,
-        max_attempts,
-        ..Default::default()
-    });
-}
-pub(super) fn force(spec: &mut ServiceSpec) {
-    Arc::make_mut(&mut spec.task).force_update += 1;
-}
-pub(super) fn image(spec: &mut ServiceSpec, image: &str) {
-    Arc::make_mut(&mut spec.task).container.image = image.into();
-}
-pub(super) fn constraints(spec: &mut ServiceSpec, constraints: &[&str]) {
-    let constraints = constraints.iter().map(|c| (*c).to_owned()).collect();
-    Arc::make_mut(&mut spec.task).placement = Some(Placement {
-        constraints,
-        ..Default::default()
-    });
-}
-/// Reserves memory, and one unit of each of these generic resources.
-pub(super) fn reserve(spec: &mut ServiceSpec, memory_bytes: i64, generic: &[&str]) {
-    let generic = generic.iter().map(|kind| GenericResource {
-        kind: (*kind).into(),
-        value: GenericValue::Discrete(1),
-    });
-    Arc::make_mut(&mut spec.task).resources = Some(ResourceRequirements {
-        reservations: Some(Resources {
-            nano_cpus: 0,
-            memory_bytes,
-        }),
-        generic: generic.collect(),
-        ..Default::default()
-    });
 }

@@ -2,11 +2,15 @@
 
 use super::{canary, config, outdated_slots};
 use crate::plan::{Member, ServicePlan};
+use crate::replace::trial;
 use crate::{Context, claims, fallback, words};
 use model::service::{FailureAction, RevisionCause, UpdateConfig, UpdateState, UpdateStatus};
 use model::{Change, Service, Task, TaskId, TaskState, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// How long an update may go without progress if its spec sets no deadline. It leaves time to pull a large image.
+const DEFAULT_DEADLINE: Duration = Duration::from_secs(600);
 
 /// The outcome for this decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +90,11 @@ fn count_failures(
     status: &mut UpdateStatus,
 ) -> Option<(TaskId, String)> {
     let version = plan.service.spec_version;
-    let monitor = config.monitor();
+    let is_on_trial = trial::applies(plan);
+    let monitor = |task: &Task| match is_on_trial {
+        true => trial::length(config, task),
+        false => config.monitor(),
+    };
     let mut failed = Vec::new();
     let may_finish = plan.service.spec.may_finish();
     for (slot, members) in &mut plan.slots {
@@ -98,7 +106,7 @@ fn count_failures(
                 continue;
             }
             // A canary is monitored until it is promoted, and outlives the spec version when the service is scaled.
-            let has_failed = (task.spec_version == version && ended_early(task, monitor))
+            let has_failed = (task.spec_version == version && ended_early(task, monitor(task)))
                 || (is_canary
                     && member.current
                     && member.is_wanted()
@@ -161,9 +169,9 @@ fn ended_early(task: &Task, monitor: Duration) -> bool {
         .is_none_or(|at| ended_at.since(at) <= monitor)
 }
 
-/// How long the update may go without progress. A rollback inherits the deadline of the failed update if the older
+/// The deadline that the spec sets. A rollback inherits the deadline of the failed update if the older
 /// spec has none.
-fn deadline(service: &Service, status: &UpdateStatus) -> Option<Duration> {
+fn written_deadline(service: &Service, status: &UpdateStatus) -> Option<Duration> {
     let given_up = service.previous_spec.as_ref();
     let given_up = given_up.filter(|_| status.state == UpdateState::RollbackStarted);
     let own = service.spec.progress_deadline;
@@ -178,7 +186,10 @@ fn overdue(
     config: &UpdateConfig,
     status: &UpdateStatus,
 ) -> Option<String> {
-    let deadline = deadline(plan.service, status).filter(|_| status.state.is_under_way())?;
+    let written = written_deadline(plan.service, status);
+    // A dry run names the task for which an update would wait, which says more than its end.
+    let deadline = written.or(ctx.wall.and(Some(DEFAULT_DEADLINE)));
+    let deadline = deadline.filter(|_| status.state.is_under_way())?;
     let waiting: Vec<(Timestamp, Arc<Task>)> = plan
         .slots
         .iter()
@@ -193,6 +204,21 @@ fn overdue(
     let mut pauses = config.delay + plan.service.spec.stop_delay.unwrap_or_default();
     if waiting.iter().any(|(_, t)| t.start_after.is_some()) {
         pauses += plan.service.spec.task.restart_policy().delay();
+    }
+    let tasks = || plan.slots.values().flatten().filter(|m| m.may_run());
+    let tasks = || tasks().filter_map(|m| m.task.as_deref());
+    if waiting.is_empty() && trial::applies(plan) {
+        let new = tasks().filter(|task| task.spec_version == plan.service.spec_version);
+        pauses += new
+            .map(|task| trial::length(config, task))
+            .max()
+            .unwrap_or_default();
+    }
+    if written.is_none() {
+        if waiting.iter().any(|(_, task)| may_be_recovering(task)) {
+            return None;
+        }
+        pauses += tasks().map(granted_time).max().unwrap_or_default();
     }
     // A slot that moves, is added, or ended after running gets its own deadline.
     let first = waiting.iter().map(|(since, _)| *since).min();
@@ -224,6 +250,27 @@ fn overdue(
     ))
 }
 
+/// Whether the task has data and has yet to pass its health check, which has a limit of its own for that.
+fn may_be_recovering(task: &Task) -> bool {
+    let details = task
+        .status
+        .container
+        .as_ref()
+        .and_then(|it| it.details.as_ref());
+    task.awaits_checks()
+        && details.is_some_and(|it| {
+            it.probe_interval.is_some()
+                && (it.has_writable_volume || task.spec.written_data().next().is_some())
+        })
+}
+
+/// The time that the task's spec gives it to start and to stop, which the default deadline does not cut short.
+fn granted_time(task: &Task) -> Duration {
+    let container = &task.spec.container;
+    let to_start = container.healthcheck.as_ref().map(|it| it.start_period);
+    (to_start.unwrap_or_default()).saturating_add(container.stop_grace_period.unwrap_or_default())
+}
+
 /// A slot's up-to-date task that is not running, and since when the slot has tried to run one.
 fn waits_since<'p>(
     plan: &ServicePlan<'_>,
@@ -240,7 +287,6 @@ pub(crate) fn first_attempt<'p>(
     plan: &ServicePlan<'_>,
     members: &'p [Member],
 ) -> Option<&'p Arc<Task>> {
-    deadline(plan.service, plan.status()?)?;
     let tried: Vec<&Arc<Task>> = of_this_update(plan, members).collect();
     let ran = tried.iter().rposition(|t| t.running_at.is_some());
     tried.get(ran.map_or(0, |ran| ran + 1)).copied()

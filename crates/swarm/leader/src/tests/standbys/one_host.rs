@@ -254,7 +254,11 @@ fn a_start_first_update_on_a_hosts_port_runs_elsewhere_and_returns() {
     s.stack(&[member("db", "data"), proxy.clone()]);
     let next = changed(&proxy, |it| it.container.image = "image:2".into());
     s.try_stack(&[next]).unwrap();
-    assert_eq!(s.hosts("db proxy"), "a b");
+    assert_eq!(
+        s.hosts("db proxy"),
+        "a ab",
+        "the old task stays during the trial"
+    );
     s.pass(30);
     assert_eq!(s.hosts("db proxy"), "a a");
 }

@@ -1,0 +1,156 @@
+//! The trial of a changed spec, and the default deadline.
+
+use super::world::{SECOND, World, config, force, image};
+use model::service::{FailureAction, UpdateOrder, UpdateState};
+use model::task::ContainerDetails;
+use model::{ServiceSpec, Task, TaskState};
+use std::sync::Arc;
+use std::time::Duration;
+
+const NODES: &[&str] = &["n1", "n2", "n3"];
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn with_probes(interval: Duration, edit: impl FnOnce(&mut ServiceSpec)) -> World {
+    let mut world = World::with_details(NODES, Some(interval));
+    world.create(3, edit);
+    world
+}
+
+fn running(world: &World, image: &str) -> Vec<Arc<Task>> {
+    let tasks = world.store.tasks().cloned();
+    let runs =
+        |it: &Arc<Task>| it.status.state == TaskState::Running && it.spec.container.image == image;
+    tasks.filter(runs).collect()
+}
+
+#[test]
+fn a_release_that_crashes_before_its_first_regular_probe_takes_no_old_task() {
+    let mut world = with_probes(30 * SECOND, |s| {
+        s.update = config(|it| it.failure_action = FailureAction::Rollback);
+    });
+    let old = world.ids();
+    world.update(|s| image(s, "new"));
+    world.advance(20 * SECOND);
+    world.check("1:running,running 2:running 3:running");
+    world.end_task(&running(&world, "new")[0], TaskState::Failed);
+    world.advance(5 * SECOND);
+    assert_eq!(world.update_state(), Some(UpdateState::RollbackCompleted));
+    assert_eq!(world.ids(), old);
+}
+
+#[test]
+fn the_trial_lasts_for_the_monitor_or_else_until_the_first_regular_probe() {
+    for (interval, monitor, seconds) in [
+        (None, None, 5),
+        (Some(SECOND), None, 5),
+        (Some(30 * SECOND), None, 30),
+        (Some(60 * MINUTE), None, 60),
+        (Some(30 * SECOND), Some(2 * SECOND), 2),
+        // It is longer than the default deadline.
+        (None, Some(20 * MINUTE), 1200),
+    ] {
+        for order in [None, Some(UpdateOrder::StopFirst)] {
+            let mut world = World::with_details(NODES, interval);
+            world.create(3, |s| {
+                s.update = config(|it| (it.monitor, it.order) = (monitor, order))
+            });
+            world.update(|s| image(s, "new"));
+            world.advance((seconds - 1) * SECOND);
+            world.change_leader();
+            assert_eq!(running(&world, "new").len(), 1, "{interval:?} {monitor:?}");
+            assert_eq!(
+                running(&world, "good").len(),
+                2 + usize::from(order.is_none())
+            );
+            world.advance(SECOND);
+            assert_eq!(running(&world, "new").len(), 3, "{interval:?} {monitor:?}");
+            assert_eq!(running(&world, "good").len(), 0);
+        }
+    }
+}
+
+#[test]
+fn an_only_task_succeeds_at_the_end_of_its_trial_and_fails_before() {
+    for (crashes, state) in [(false, UpdateState::Completed), (true, UpdateState::Paused)] {
+        let mut world = World::with_details(NODES, Some(30 * SECOND));
+        world.create(1, |_| {});
+        world.update(|s| image(s, "new"));
+        let is_too_young = |world: &World| {
+            let (now, service) = (world.now, world.service());
+            crate::is_too_young(now, service, world.live(1), || {
+                crate::has_open_trial(now, &world.store, service)
+            })
+        };
+        world.advance(25 * SECOND);
+        assert!(is_too_young(&world));
+        world.advance(4 * SECOND);
+        assert!(!is_too_young(&world));
+        assert_eq!(world.update_state(), Some(UpdateState::Updating));
+        if crashes {
+            world.end(1, TaskState::Failed);
+        }
+        world.advance(SECOND);
+        assert_eq!(world.update_state(), Some(state));
+    }
+}
+
+#[test]
+fn forced_restarts_and_rollbacks_have_no_trial() {
+    let mut world = with_probes(30 * SECOND, |_| {});
+    let old = world.ids();
+    world.update(force);
+    assert!(world.ids().iter().all(|id| !old.contains(id)));
+    world.update(|s| image(s, "new"));
+    world.advance(MINUTE);
+    world.roll_back();
+    assert_eq!(running(&world, "good").len(), 3);
+    assert_eq!(running(&world, "new").len(), 0);
+}
+
+#[test]
+fn a_forced_restart_or_a_drain_does_not_end_the_trial_of_an_update() {
+    let mut world = with_probes(30 * SECOND, |_| {});
+    world.update(|s| image(s, "new"));
+    world.update(force);
+    world.drain_without_options("n3");
+    world.advance(29 * SECOND);
+    assert_eq!(running(&world, "new").len(), 1);
+    assert_eq!(running(&world, "good").len(), 3);
+    world.advance(SECOND);
+    assert_eq!(running(&world, "new").len(), 3);
+    assert_eq!(world.on("n3"), 0);
+}
+
+#[test]
+fn an_update_fails_after_ten_minutes_unless_a_task_with_data_is_starting() {
+    for (has_writable_volume, state) in
+        [(false, UpdateState::Paused), (true, UpdateState::Updating)]
+    {
+        let mut world = World::with_details(NODES, None);
+        world.details = Some(ContainerDetails {
+            has_writable_volume,
+            probe_interval: Some(5 * SECOND),
+            ports: Vec::new(),
+        });
+        world.create(1, |_| {});
+        world.update(|s| image(s, "hung"));
+        world.advance(10 * MINUTE - SECOND);
+        assert_eq!(world.update_state(), Some(UpdateState::Updating));
+        world.advance(SECOND);
+        assert_eq!(world.update_state(), Some(state));
+    }
+}
+
+#[test]
+fn the_default_deadline_leaves_a_task_its_grace_period() {
+    let mut world = World::with_details(NODES, None);
+    world.create(1, |s| {
+        Arc::make_mut(&mut s.task).container.stop_grace_period = Some(30 * MINUTE)
+    });
+    world.silent.push("n1".into());
+    world.update(|s| image(s, "new"));
+    world.advance(39 * MINUTE);
+    assert_eq!(world.update_state(), Some(UpdateState::Updating));
+    world.advance(MINUTE);
+    assert_eq!(world.update_state(), Some(UpdateState::Paused));
+}
