@@ -80,7 +80,14 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
                     .is_none_or(|nodes| task.node.as_ref().is_some_and(|n| nodes.contains(n)))
                 && up_to_date.is_none_or(|wanted| wanted == f.up_to_date)
         })
-        .map(with_reason)
+        .map(|found| {
+            let mut task = with_reason(found);
+            // Only clients that wait for an update use this filter. In Docker, a task starts until its first regular probe.
+            if up_to_date.is_some() && found.is_on_trial {
+                task.status.state = model::TaskState::Starting.name().into();
+            }
+            task
+        })
         .collect();
     name_networks(&call.api, &mut tasks).await?;
     Ok(json(&tasks))

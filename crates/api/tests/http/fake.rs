@@ -227,6 +227,7 @@ impl Fake {
             ..Task::new(TaskId::from(id), service.id.clone(), status)
         };
         self.state().tasks.push(FoundTask {
+            is_on_trial: false,
             reason: None,
             task: Arc::new(task),
             up_to_date: slot != 2,

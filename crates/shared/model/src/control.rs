@@ -404,6 +404,8 @@ pub struct FoundTask {
     pub task: Arc<Task>,
     /// Whether the task needs no replacement; see `orchestrator`'s dirty rule.
     pub up_to_date: bool,
+    /// Whether it is up to date, but has so much of its trial ahead that a client must not count it as running yet.
+    pub is_on_trial: bool,
     /// Why the task waits. It is derived from the state, and leaders up to 0.3.0 omit it.
     pub reason: Option<Reason>,
 }

@@ -8,7 +8,7 @@ use model::{
     Feature, Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId,
     SecretOrConfigKind, SecretOrConfigSpec, Service, ServiceId, Task, Timestamp,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{FindError, Holder, Store};
 
@@ -48,9 +48,10 @@ pub(crate) fn answer(
         }
         Query::Tasks(selector) => {
             let tasks = select_tasks(view, selector)?;
+            let mut trials = BTreeMap::new();
             found.tasks = tasks
                 .into_iter()
-                .map(|task| found_task(view, task, now))
+                .map(|task| found_task(view, task, now, &mut trials))
                 .collect();
         }
         Query::Audit if !view.has(Feature::Audit) => {
@@ -112,12 +113,22 @@ fn found_node(node: Arc<Node>, managers: &Managers) -> FoundNode {
 }
 
 /// Adds the reason a task is waiting, or what happens to it while its node is away. These reasons are derived from the
-/// state and not stored.
-fn found_task(view: &Store, task: Arc<Task>, now: Timestamp) -> FoundTask {
+/// state and not stored. `trials` remembers which services have an open trial.
+fn found_task(
+    view: &Store,
+    task: Arc<Task>,
+    now: Timestamp,
+    trials: &mut BTreeMap<ServiceId, bool>,
+) -> FoundTask {
     let service = view.service(&task.service);
     let node = task.node.as_ref().and_then(|id| view.node(id));
     let up_to_date = service.is_some_and(|service| {
         !orchestrator::dirty::is_dirty(service, &task, node.map(Arc::as_ref))
+    });
+    let is_on_trial = service.filter(|_| up_to_date).is_some_and(|service| {
+        let is_open = || orchestrator::has_open_trial(now, view, service);
+        let is_open = || *trials.entry(service.id.clone()).or_insert_with(is_open);
+        orchestrator::is_too_young(now, service, &task, is_open)
     });
     let reason = orchestrator::waits_for(view, &task, now);
     let waits = Some(&task).filter(|task| task.status.error.is_empty());
@@ -139,6 +150,7 @@ fn found_task(view: &Store, task: Arc<Task>, now: Timestamp) -> FoundTask {
     FoundTask {
         task,
         up_to_date,
+        is_on_trial,
         reason,
     }
 }

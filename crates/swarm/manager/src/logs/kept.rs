@@ -131,6 +131,7 @@ fn describe(node: &NodeId, log: &KeptLog, service: &ServiceSpec) -> FoundTask {
     FoundTask {
         task: Arc::new(task),
         up_to_date: false,
+        is_on_trial: false,
         reason: None,
     }
 }

@@ -44,6 +44,7 @@ impl From<&Found> for pb::Found {
             reason: found.reason.map_or("", Reason::name).into(),
             task: Some(templates.task(&found.task)),
             up_to_date: found.up_to_date,
+            is_on_trial: found.is_on_trial,
         });
         let tasks = tasks.collect();
         pb::Found {
@@ -85,6 +86,7 @@ impl TryFrom<pb::Found> for Found {
                 reason: Reason::named(&found.reason),
                 task: Arc::new(templates.task(need("a task", found.task)?)?),
                 up_to_date: found.up_to_date,
+                is_on_trial: found.is_on_trial,
             })
         };
         Ok(Found {

@@ -521,11 +521,13 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
             leader,
             reachable,
         });
-    let task = (task(), any::<bool>()).prop_map(|(task, up_to_date)| FoundTask {
-        reason: up_to_date.then_some(model::reason::Reason::Volume),
-        task: Arc::new(task),
-        up_to_date,
-    });
+    let task =
+        (task(), any::<[bool; 2]>()).prop_map(|(task, [up_to_date, is_on_trial])| FoundTask {
+            is_on_trial,
+            reason: up_to_date.then_some(model::reason::Reason::Volume),
+            task: Arc::new(task),
+            up_to_date,
+        });
     let replicas = any::<[u64; 4]>().prop_map(|[desired, running, healthy, completed]| {
         model::replicas::Replicas {
             desired,

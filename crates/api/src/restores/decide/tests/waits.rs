@@ -32,6 +32,7 @@ fn with_task(state: NodeState, task: Task) -> Facts {
     let nodes = vec![node("a", state, &[]), node("b", NodeState::Ready, &[])];
     let mut facts = facts(nodes, "old");
     facts.found.tasks.push(FoundTask {
+        is_on_trial: false,
         task: Arc::new(task),
         up_to_date: true,
         reason: None,
