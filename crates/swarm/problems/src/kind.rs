@@ -106,6 +106,8 @@ kinds! {
         "all replicas are healthy";
     ServiceWithoutNode "service-without-node" "services" "No node suits a global service"
         "the global service has a task";
+    TaskCannotMove "task-cannot-move" "services" "A task must leave its node, and keeps running there because no successor can take over"
+        "its successor has taken over, or the task may stay";
     UpdateStuck "update-stuck" "services" "No node suits the new task of an update"
         "the new task has a node";
     UpdatePaused "update-paused" "services" "An update has failed, and waits for you"

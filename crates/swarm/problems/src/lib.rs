@@ -14,6 +14,7 @@ mod jobs;
 mod kind;
 mod labels;
 mod memory;
+mod moves;
 mod providers;
 mod reboots;
 mod reports;

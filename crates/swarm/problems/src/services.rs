@@ -19,6 +19,7 @@ pub fn of_service(view: &Store, service: &Service, now: Timestamp) -> Vec<Proble
         let tasks = Vec::from_iter(view.tasks_of_service(&service.id).cloned());
         all.extend(of_update(view, service, &tasks, now));
         all.extend(of_rollback(service, now));
+        all.extend(crate::moves::of_service(view, service, now));
         all.extend(crate::starts::of_answers(view, service));
         match service.spec.mode.is_job() {
             true => all.extend(jobs::of_job(view, service, &tasks, now)),

@@ -3,6 +3,7 @@
 
 pub(crate) mod agents;
 pub(super) mod compare;
+mod drain;
 mod simulation;
 
 pub use simulation::{MAX_NEW_SLOTS, MAX_PASSES};
@@ -84,7 +85,15 @@ pub fn plan_as(
         .map_err(|refusal| ControlError::FailedPrecondition(refusal.to_string()))?;
     let own = subject.service(&before);
     let routes = own.map(|name| compare::routes(&before, world.state, name));
+    let node = match &subject {
+        Subject::Node(id) => Some(id),
+        _ => None,
+    };
+    let moves = node.map(|id| drain::move_protected_volumes(&mut world, id));
     let ended_after = world.run();
+    let of_drain = node
+        .filter(|_| ended_after.is_none())
+        .map(|id| drain::notes(&world, id));
     let has_all_slots = world.room > 0;
     let mut plan = compare::compare(&before, &state);
     compare::leave_out(&mut plan, &without, subject.service(&before));
@@ -105,7 +114,8 @@ pub fn plan_as(
     plan.version = subject.version(&before);
     plan.fails = !plan.unplaced.is_empty() || notes.iter().any(|note| note.is_failure);
     plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
-    plan.notes.extend(routes.into_iter().flatten());
+    plan.notes
+        .extend(routes.into_iter().chain(moves).chain(of_drain).flatten());
     review(&before, &mut state, &mut plan);
     let service = own.and_then(|name| state.service_by_name(name));
     plan.notes

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 /// Computes the plan for a write.
-fn plan_for(harness: &Harness, write: Write) -> Result<WritePlan, ControlError> {
+pub(super) fn plan_for(harness: &Harness, write: Write) -> Result<WritePlan, ControlError> {
     crate::plan(
         harness.store.clone(),
         harness.now,
@@ -124,6 +124,41 @@ fn an_unplaceable_task_has_a_reason_and_blocks_the_update() {
         "{note} {plan:?}"
     );
     assert!(plan.unplaced.is_empty(), "{plan:?}");
+}
+
+/// The plan of a drain without options.
+pub(super) fn plan_of_drain(harness: &Harness, node: &str) -> WritePlan {
+    let node = harness.store.node(&node.into()).unwrap();
+    let drain = Write::UpdateNode {
+        id: node.id.clone(),
+        version: node.meta.version,
+        spec: NodeSpec {
+            availability: Availability::Drain,
+            ..node.spec.clone()
+        },
+    };
+    plan_for(harness, drain).unwrap()
+}
+
+#[test]
+fn the_plan_of_a_drain_names_each_pause_and_each_task_that_stays() {
+    let mut harness = Harness::new(&["a", "b"]);
+    harness.set_availability("b", Availability::Pause);
+    harness.start(replicated("single", 1));
+    harness.start(replicated("pair", 2));
+    let notes = plan_of_drain(&harness, "a").notes;
+    let stays = "would stay on host-a until it can run elsewhere: 'starling node drain --order stop-first host-a' stops it";
+    assert_eq!(
+        notes,
+        ["pair", "single"].map(|name| format!("service {name} {stays}"))
+    );
+    harness.set_availability("b", Availability::Active);
+    let plan = plan_of_drain(&harness, "a");
+    assert_eq!(
+        plan.notes,
+        ["service single would pause: it stops, and then starts on another node"]
+    );
+    assert!(!plan.fails);
 }
 
 #[test]
@@ -341,7 +376,8 @@ proptest! {
             (Err(planned), Err(real)) => prop_assert_eq!(planned, real),
             (Ok(mut planned), Ok(_)) => {
                 harness.settle();
-                harness.advance(Duration::from_secs(600));
+                // A plan shows what an update waits for before its default deadline.
+                harness.advance(Duration::from_secs(590));
                 let mut real = compare(&before, &harness.store);
                 // The state has converged, so other services' pending tasks are not caused by the write.
                 leave_out(&mut real, &compare(&before, &before), own.as_deref());

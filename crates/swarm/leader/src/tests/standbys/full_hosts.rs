@@ -2,6 +2,7 @@
 
 use super::in_step::WRITE;
 use super::*;
+use crate::tests::memory::with_files;
 use model::Availability;
 use model::volume::relocation::Cause;
 
@@ -28,9 +29,10 @@ fn needs_person(s: &Swarm) -> String {
 #[test]
 fn a_pending_failover_keeps_its_room() {
     let mut s = sized(AUTO);
-    let app = s.h.start_weighed("a", replicated("app", 1), 700);
-    s.h.start_weighed("b", replicated("x", 1), 1_000);
-    s.h.start_weighed("c", replicated("y", 1), 400);
+    let app =
+        s.h.start_weighed("a", with_files(replicated("app", 1)), 700);
+    s.h.start_weighed("b", with_files(replicated("x", 1)), 1_000);
+    s.h.start_weighed("c", with_files(replicated("y", 1)), 400);
     assert!(
         needs_person(&s).contains("insufficient memory"),
         "{}",
@@ -43,9 +45,10 @@ fn a_pending_failover_keeps_its_room() {
 #[test]
 fn the_room_is_kept_from_when_the_primary_begins_to_shut_down() {
     let mut s = sized(AUTO);
-    let app = s.h.start_weighed("a", replicated("app", 1), 700);
-    s.h.start_weighed("b", replicated("x", 1), 1_000);
-    s.h.start_weighed("c", replicated("y", 1), 400);
+    let app =
+        s.h.start_weighed("a", with_files(replicated("app", 1)), 700);
+    s.h.start_weighed("b", with_files(replicated("x", 1)), 1_000);
+    s.h.start_weighed("c", with_files(replicated("y", 1)), 400);
     s.leave(model::node::Away::Host);
     s.pass(5);
     assert_eq!(s.claim().node.as_str(), "a");
@@ -179,11 +182,26 @@ fn only_a_protected_volume_leaves_a_drained_node_and_a_failed_move_waits_for_the
     drain_again(&mut s);
     assert!(s.claim().moved.is_none());
     s.h.set_availability("a", Availability::Active);
+    assert!(crate::tests::plan::plan_of_drain(&s.h, "a").fails);
     let mut spec = ServiceSpec::clone(&s.h.store.service(&s.db).unwrap().spec);
     let label = notation::mounts::PROTECTED_LABEL;
     spec.labels.insert(label.into(), "sync".into());
     s.h.update(&s.db, spec).unwrap();
+    let plan = crate::tests::plan::plan_of_drain(&s.h, "a");
+    assert_eq!(
+        (plan.fails, &plan.replace[0].new_node),
+        (false, &Some("c".into()))
+    );
+    assert_eq!(
+        plan.notes[0],
+        "volume data would move to its standby on host-c"
+    );
     drain_again(&mut s);
+    assert_eq!(
+        s.h.placements(&s.db),
+        "a:1",
+        "it runs while its volume is copied"
+    );
     let id = s.claim().moving().unwrap().id.clone();
     let (phase, error) = (model::volume::moves::Phase::Failed, "no luck".into());
     let change = model::volume::moves::MoveChange::Enter { id, phase, error };

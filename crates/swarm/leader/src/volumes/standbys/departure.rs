@@ -9,14 +9,28 @@ use crate::requests::decide_own;
 use model::control::Write;
 use model::volume::moves::Phase;
 use model::volume::standby::Member;
-use model::{Availability, Change, Feature, Intent};
+use model::{Availability, Change, Claim, Feature, Intent, NodeState};
 use notation::mounts::PROTECTED_LABEL;
+use scheduler::Mounter;
 use std::time::Duration;
+use store::Store;
 
 /// How long the disk must be full. Meanwhile its host removes what it can.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The least time between two such moves. A stack that fills each disk itself would otherwise keep moving.
 const MOVE_AGAIN: Duration = Duration::from_secs(3600);
+
+/// Whether the claim is to move to a standby because its node is drained. `mounters` are those of its group.
+pub(crate) fn leaves_with_drain(view: &Store, claim: &Claim, mounters: &[&Mounter<'_>]) -> bool {
+    let is_drained = view.node(&claim.node).is_some_and(|node| {
+        node.spec.availability == Availability::Drain && node.status.state == NodeState::Ready
+    });
+    is_drained
+        && view.has(Feature::Relocations)
+        && claim.standbys.as_ref().is_some_and(|it| it.needs_lease())
+        && !view.is_being_rebooted(&claim.node)
+        && (mounters.iter()).any(|it| it.spec.labels.contains_key(PROTECTED_LABEL))
+}
 
 impl Coordinator {
     /// A standby that is current, and whose host has the memory and the disk.
@@ -46,13 +60,8 @@ impl Coordinator {
             (view.node(node)).is_some_and(|it| it.spec.availability == Availability::Drain);
         let notes = self.notes(group);
         notes.has_tried_to_leave &= is_drained;
-        let is_due = is_drained
-            && !notes.has_tried_to_leave
-            && view.has(Feature::Relocations)
-            && group.state.needs_lease()
-            && is_ready(view, group)
-            && !view.is_being_rebooted(node)
-            && (wanted.mounters.iter()).any(|it| it.spec.labels.contains_key(PROTECTED_LABEL))
+        let is_due = !notes.has_tried_to_leave
+            && leaves_with_drain(view, group.claims[0], &wanted.mounters)
             && group.claims.iter().all(|it| it.allows(Intent::Change));
         let Some(member) = is_due.then(|| self.receiver(pass, group)).flatten() else {
             return Vec::new();

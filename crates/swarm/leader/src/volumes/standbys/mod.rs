@@ -17,6 +17,7 @@ mod spread;
 mod stacks;
 mod stale;
 
+pub(crate) use departure::leaves_with_drain;
 pub use in_step::empty_lists;
 pub(crate) use in_step::is_listed;
 pub(crate) use members::{misfit, unsuited, verdict};
