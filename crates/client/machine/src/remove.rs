@@ -5,6 +5,7 @@ use crate::progress::{Patience, Progress};
 use crate::store::{Machine, Store};
 use crate::{Contexts, failed, images, qemu};
 use api_types::Filters;
+use api_types::starling::{Change, Drain};
 use api_types::swarm::{Node, NodeSpec};
 use api_types::task::Task;
 use api_types::task::ended;
@@ -401,18 +402,39 @@ async fn change(manager: &Daemon, id: &str, edit: impl FnOnce(&mut NodeSpec)) ->
     Ok(node)
 }
 
-async fn check_no_tasks(manager: &Daemon, id: &str) -> Result<()> {
+async fn tasks_of(manager: &Daemon, filter: &str, values: &[&str]) -> Result<Vec<Task>> {
     let mut filters = Filters::new();
-    filters.add("node", id);
-    let tasks: Vec<Task> = manager
-        .client
-        .get("/tasks", &[("filters", &filters.to_json())])
-        .await?;
-    match tasks
-        .iter()
-        .filter(|task| !ended(&task.status.state))
-        .count()
-    {
+    for value in values {
+        filters.add(filter, *value);
+    }
+    let filters = filters.to_json();
+    manager.client.get("/tasks", &[("filters", &filters)]).await
+}
+
+/// Evicts the node's tasks once only those are left that no other node takes, because the machine goes away anyway.
+async fn check_no_tasks(manager: &Daemon, id: &str) -> Result<()> {
+    let mut left = tasks_of(manager, "node", &[id]).await?;
+    left.retain(|task| !ended(&task.status.state));
+    if !left.is_empty() {
+        let waiting = tasks_of(manager, "desired-state", &["ready", "running"]).await?;
+        let stays = |old: &Task| {
+            waiting.iter().any(|new| {
+                (&new.service_id, new.slot) == (&old.service_id, old.slot)
+                    && new.status.state == "pending"
+                    && !new.status.err.is_empty()
+            })
+        };
+        if left.iter().all(stays) {
+            let evict = |spec: &mut NodeSpec| {
+                spec.starling.get_or_insert_default().drain = Change::Set(Drain {
+                    parallelism: 0,
+                    order: "stop-first".into(),
+                });
+            };
+            change(manager, id, evict).await?;
+        }
+    }
+    match left.len() {
         0 => Ok(()),
         count => Err(failed(format!("tasks left: {count}"))),
     }
