@@ -5,7 +5,8 @@ use super::host::{Container, State};
 use super::world::World;
 use agent::worker::{Action, Exit, Failure, Health, Input, Outcome, SecretsAndConfigs};
 use model::assignment::AssignedTask;
-use model::task::ContainerStatus;
+use model::container::Healthcheck;
+use model::task::{ContainerDetails, ContainerStatus};
 use model::{TaskId, Timestamp, secret_or_config};
 use std::time::Duration;
 
@@ -21,6 +22,8 @@ pub(super) const SLOW_IMAGE: &str = "slow";
 pub(super) const SICK_IMAGE: &str = "sick";
 /// Images whose health check succeeds, and fails later while faults last.
 pub(super) const WEAK_IMAGE: &str = "weak";
+/// An image whose name ends with this and a number fails after so many seconds.
+const EXITS_AFTER: &str = "-exits:";
 /// Pause between two runs of a health check.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The number of runs after which a health check that never succeeded makes its container unhealthy. A slow check
@@ -170,8 +173,13 @@ impl World {
             !secret_or_config::used_by(&spec.container).is_empty() && container.prepared_in != life;
         container.state = State::Running { since: now };
         container.status.pid = pid;
-        let status = container.status.clone();
         let image = spec.container.image.clone();
+        container.status.details = Some(ContainerDetails {
+            ports: Vec::new(),
+            probe_interval: has_check(&image).then_some(Healthcheck::DEFAULT_INTERVAL),
+            has_writable_volume: spec.written_data().next().is_some(),
+        });
+        let status = container.status.clone();
         container.health = has_check(&image).then(|| Health::Starting(String::new()));
         if lacks {
             self.fail(|| format!("host {host} starts {id} without its secrets"));
@@ -192,6 +200,20 @@ impl World {
                 code,
             };
             self.after(time, exit);
+        }
+        if let Some(seconds) = image
+            .split_once(EXITS_AFTER)
+            .and_then(|it| it.1.parse().ok())
+        {
+            let (task, started, code) = (id.clone(), now, 1);
+            let exit = Event::Exit {
+                host,
+                boot,
+                task,
+                started,
+                code,
+            };
+            self.after(Duration::from_secs(seconds), exit);
         }
         if has_check(&image) {
             let (task, started) = (id.clone(), now);

@@ -25,6 +25,8 @@ mod membership;
 mod network;
 #[cfg(test)]
 mod pacing;
+#[cfg(test)]
+mod planned;
 mod plans;
 mod rng;
 mod routing;
@@ -34,6 +36,7 @@ mod session;
 mod slow;
 #[cfg(test)]
 mod tests;
+mod visitors;
 mod volumes;
 mod what_if;
 mod workload;

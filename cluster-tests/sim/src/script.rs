@@ -11,16 +11,21 @@
 //! 60 end
 //! ```
 //! `plan` before a command makes a dry run first, and `as-planned` checks that everything happened as planned.
-//! At `end` the cluster has to be at rest. Hosts are numbered from 0; the first three are managers.
+//! `watch` sets [demands](crate::visitors) that must hold from then on. At `end` the cluster has to be at rest. Hosts are numbered from 0; the first three are managers.
 
 use super::events::Event;
+use super::visitors::Watch;
 use super::world::World;
 use super::{Failure, TRACE_LINES};
+use model::container::{Mount, MountKind};
 use model::control::Write;
+use model::network::{Port, Protocol, PublishMode};
 use model::node::{Availability, DrainConfig};
 use model::schedule::Overlap;
 use model::secret_or_config::{FileTarget, SecretOrConfigData, SecretRef};
-use model::service::{FailureAction, Mode, Service, ServiceSpec, UpdateConfig, UpdateOrder};
+use model::service::{
+    EndpointSpec, FailureAction, Mode, Service, ServiceSpec, UpdateConfig, UpdateOrder,
+};
 use model::task::{
     GenericResource, GenericValue, Placement, ResourceRequirements, Resources, RestartCondition,
     RestartPolicy, TaskSpec,
@@ -43,7 +48,7 @@ type CommandResult = Result<(), String>;
 /// Runs a script to its end.
 pub fn run_script(text: &str) -> Result<(), Box<Failure>> {
     match parse(text) {
-        Ok(lines) => World::scripted(lines, TRACE_LINES).run().map(|_| ()),
+        Ok(lines) => World::scripted(lines, 0, TRACE_LINES).run().map(|_| ()),
         Err(what) => Err(Box::new(Failure {
             seed: 0,
             at: Duration::ZERO,
@@ -52,6 +57,17 @@ pub fn run_script(text: &str) -> Result<(), Box<Failure>> {
             trace: Vec::new(),
         })),
     }
+}
+
+/// Runs a generated script in a swarm that has every feature.
+#[cfg(test)]
+pub(super) fn run_newest(text: &str, seed: u64) -> Result<(), Box<Failure>> {
+    let run = |trace_lines| {
+        let mut world = World::scripted(parse(text).expect("a valid script"), seed, trace_lines);
+        world.has_newest_format = true;
+        world.run().map(|_| ())
+    };
+    run(0).or_else(|_| run(TRACE_LINES))
 }
 
 fn parse(text: &str) -> Result<Vec<Line>, String> {
@@ -73,7 +89,7 @@ fn parse(text: &str) -> Result<Vec<Line>, String> {
     }
 }
 
-fn number<T: FromStr>(text: &str) -> Result<T, String> {
+pub(super) fn number<T: FromStr>(text: &str) -> Result<T, String> {
     text.parse()
         .map_err(|_| format!("{text}: a number is wanted"))
 }
@@ -151,6 +167,9 @@ impl World {
                 let write = self.write(write)?.ok_or("no write to plan")?;
                 self.plan(write.clone())?;
                 self.send_new_request(write);
+            }
+            ["watch", name, options @ ..] => {
+                self.watches.insert((*name).into(), Watch::parse(options)?);
             }
             ["as-planned"] => self.check_matches_dry_run()?,
             ["expect", name, expectations @ ..] => {
@@ -277,6 +296,13 @@ impl World {
                 let counts = self.checker.reference.active_nodes(&service.id);
                 counts.map(|(_, n)| n).max().unwrap_or(0).to_string()
             }
+            "none-on" => {
+                let node = &self.hosts[number::<usize>(value)?].node;
+                let mut there = tasks().filter(|t| t.placed_on() == Some(node) && t.may_run());
+                return there
+                    .next()
+                    .map_or(Ok(()), |t| Err(format!("task {} is there", t.id)));
+            }
             "runs" => self.checker.scheduled_runs(&service.id).to_string(),
             "revision" => service.history.last().map_or(0, |r| r.number).to_string(),
             "image" => service.spec.task.container.image.clone(),
@@ -300,6 +326,24 @@ impl World {
                 "auto-rebalance" => spec.auto_rebalance = true,
                 "stopped" => spec.stopped = Some(number(value)?),
                 "started" => spec.stopped = None,
+                "port" => {
+                    let ports = vec![Port {
+                        name: String::new(),
+                        protocol: Protocol::Tcp,
+                        target: 80,
+                        published: 0,
+                        mode: PublishMode::Ingress,
+                        address: None,
+                    }];
+                    spec.endpoint = Some(EndpointSpec { mode: None, ports });
+                }
+                "volume" => task.container.mounts.push(Mount {
+                    kind: MountKind::Volume(None),
+                    source: format!("{}-{{{{.Task.Slot}}}}", spec.name),
+                    target: "/data".into(),
+                    read_only: false,
+                    consistency: String::new(),
+                }),
                 "no-secrets" => task.container.secrets.clear(),
                 "secret" => {
                     let kind = SecretOrConfigKind::Secret;

@@ -13,6 +13,7 @@ use super::rng::Rng;
 use super::routing::Routing;
 use super::script::Line;
 use super::session::Session;
+use super::visitors::Watch;
 use super::volumes::workload::Volumes;
 use super::{CALM, END, FIRST_HOSTS, Failure, HOSTS, MANAGERS, Summary};
 use model::cluster::{JoinSecret, RootCa};
@@ -20,7 +21,7 @@ use model::node::{ManagerStatus, NodeSpec, NodeStatus, Role};
 use model::{
     Change, Cluster, ClusterId, ClusterSpec, Labels, Meta, Node, NodeId, Proposal, Timestamp,
 };
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::time::Duration;
 
 /// When the simulation begins.
@@ -58,6 +59,10 @@ pub(super) struct World {
     ended: bool,
     /// What happens instead of random requests and faults.
     script: Option<Vec<Line>>,
+    /// Whether the log has the newest format, whatever the seed is.
+    pub(super) has_newest_format: bool,
+    /// What a script demands of services, by name.
+    pub(super) watches: BTreeMap<String, Watch>,
     /// The dry run that a script requested.
     pub(super) dry_run: Option<DryRun>,
     /// During a rehearsal, the services that had no container at some time since they were last observed.
@@ -95,6 +100,8 @@ impl World {
             trace_lines,
             ended: false,
             script: None,
+            has_newest_format: false,
+            watches: BTreeMap::new(),
             dry_run: None,
             resumed: None,
             rng,
@@ -104,10 +111,10 @@ impl World {
     }
 
     /// A world in which only the script's events happen.
-    pub(super) fn scripted(script: Vec<Line>, trace_lines: usize) -> World {
+    pub(super) fn scripted(script: Vec<Line>, seed: u64, trace_lines: usize) -> World {
         World {
             script: Some(script),
-            ..World::new(0, trace_lines)
+            ..World::new(seed, trace_lines)
         }
     }
 
@@ -122,6 +129,7 @@ impl World {
             };
             self.now = next.at;
             self.handle_event(next.event);
+            self.check_watched_services();
             events += 1;
             if events > MAX_EVENTS {
                 self.fail(|| "too many events, probably a busy loop".into());
@@ -168,6 +176,7 @@ impl World {
             Change::CreateCluster(Box::new(cluster)),
             Change::RaiseFormat {
                 format: match self.routing.is_on || self.volumes.has_backups {
+                    _ if self.has_newest_format => model::feature::Release::CURRENT.format(),
                     true => model::Feature::Routes.format(),
                     false => model::Feature::Claims.format(),
                 },
