@@ -175,9 +175,9 @@ impl World {
         container.status.pid = pid;
         let image = spec.container.image.clone();
         container.status.details = Some(ContainerDetails {
-            ports: Vec::new(),
             probe_interval: has_check(&image).then_some(Healthcheck::DEFAULT_INTERVAL),
             has_writable_volume: spec.written_data().next().is_some(),
+            ..ContainerDetails::default()
         });
         let status = container.status.clone();
         container.health = has_check(&image).then(|| Health::Starting(String::new()));

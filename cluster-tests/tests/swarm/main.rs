@@ -28,6 +28,7 @@ mod images_in_a_cluster;
 mod joining;
 mod later_deploys;
 mod limits;
+mod listening;
 mod logs_and_limits;
 mod machines;
 mod main_path;

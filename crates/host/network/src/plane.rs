@@ -52,6 +52,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
+pub use traffic::TaskSockets;
 pub use without_daemon::resolve_without_daemon;
 use work::Shared;
 

@@ -1,5 +1,6 @@
 //! The assignments that the leader sends to a node: a snapshot, then changes, each with a digest of the full set.
 
+use crate::listening::AwaitedPorts;
 use crate::network::{Attachment, Port};
 use crate::service::RegistryAuth;
 use crate::task::{DesiredState, GenericResource, TaskSpec};
@@ -42,6 +43,8 @@ pub struct AssignedTask {
     pub stamp: String,
     /// Whether it may be [initializing its data](crate::Task::initializes), which its health check must not interrupt.
     pub initializes: bool,
+    /// The ports on which it must listen before it counts as running.
+    pub awaited: AwaitedPorts,
 }
 
 /// One change of a node's assignments.

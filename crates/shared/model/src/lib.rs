@@ -26,6 +26,7 @@ pub mod handover;
 pub mod held_back;
 pub mod id;
 pub mod image;
+pub mod listening;
 pub mod logs;
 pub mod network;
 pub mod node;

@@ -295,7 +295,7 @@ pub struct MemberFact {
     pub network: NetworkId,
     /// Its service.
     pub service: ServiceId,
-    /// Names that resolve to this task only.
+    /// Names that resolve to this task, whether or not it serves.
     pub names: Vec<String>,
     /// Its addresses.
     pub addresses: Vec<IpAddr>,

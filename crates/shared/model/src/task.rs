@@ -497,8 +497,8 @@ impl Task {
     pub fn is_stop_delayed(&self) -> bool {
         self.stop_delayed_at.is_some() && self.may_run()
     }
-    /// Whether routers could not reach it within [`Route::ready_timeout`](crate::route::Route::ready_timeout). Its process
-    /// stays, since it may only be slow.
+    /// Whether routers could not reach it within [`Route::ready_timeout`](crate::route::Route::ready_timeout), or it has
+    /// not [listened](crate::listening) in time. Its process stays, since it may only be slow.
     pub fn is_out_of_reach(&self) -> bool {
         self.status.state == TaskState::Starting && self.status.unready
     }
@@ -610,6 +610,10 @@ pub struct ContainerStatus {
 pub struct ContainerDetails {
     /// The TCP ports at which others reach it, in ascending order.
     pub ports: Vec<u16>,
+    /// The one among several `ports` at which its node has seen the most clients.
+    pub busiest_port: Option<u16>,
+    /// Whether it is starting, and only has yet to [listen](crate::listening). Its peers must find it meanwhile.
+    pub awaits_ports: bool,
     /// The time between the regular probes of its health check, if it has one.
     pub probe_interval: Option<Duration>,
     /// Whether it can write to a volume, including one that its image declares.

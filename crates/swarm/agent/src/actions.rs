@@ -2,11 +2,12 @@
 
 use crate::driver::Event;
 use crate::executor::{ExecError, Executor, ProgressFn, Started};
+use crate::listeners;
 use crate::reach::until_reached;
-use crate::worker::{Action, Exit, Outcome};
+use crate::worker::{Action, Exit, Listeners, Outcome};
 use futures_util::future::maybe_done;
 use futures_util::{FutureExt, StreamExt};
-use model::{TaskId, Timestamp};
+use model::{TaskId, TaskStatus, Timestamp};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
@@ -53,6 +54,7 @@ struct Busy {
     waiter: Option<JoinHandle<()>>,
     health: Option<JoinHandle<()>>,
     reach: Option<JoinHandle<()>>,
+    listeners: Option<JoinHandle<()>>,
 }
 
 impl Actions {
@@ -81,9 +83,9 @@ impl Actions {
         let id = match &action {
             Action::Prepare(task, _) => task.id.clone(),
             Action::Start(id) | Action::Stop(id) | Action::Remove(id) => id.clone(),
-            Action::Reach(id, routes) => {
+            Action::Reach(id, checks) => {
                 let (executor, events) = (Arc::clone(&self.executor), self.events.clone());
-                let work = until_reached(executor, events, id.clone(), routes.clone());
+                let work = until_reached(executor, events, id.clone(), checks.clone());
                 self.tasks.entry(id.clone()).or_default().reach =
                     Some(isolation::plain::spawn(work));
                 return;
@@ -151,10 +153,26 @@ impl Actions {
         busy.last = Some(isolation::plain::spawn(work));
     }
 
-    /// Ends the checks of [`Action::Reach`].
+    /// Ends the checks of [`Action::Reach`] and the watch of the ports, which keep the container's network namespace open.
     pub(crate) fn end_reach(&mut self, id: &TaskId) {
-        if let Some(reach) = self.tasks.get_mut(id).and_then(|busy| busy.reach.take()) {
-            reach.abort();
+        if let Some(busy) = self.tasks.get_mut(id) {
+            let both = [busy.reach.take(), busy.listeners.take()];
+            both.iter().flatten().for_each(JoinHandle::abort);
+        }
+    }
+
+    /// Watches where a running container listens. `status` is what is known of it.
+    pub(crate) fn watch_listeners(&mut self, id: &TaskId, status: Option<&TaskStatus>) {
+        let details = status.and_then(|it| it.container.as_ref()?.details.as_ref());
+        let known = details.map(|it| Listeners {
+            ports: it.ports.clone(),
+            busiest: it.busiest_port,
+        });
+        let (executor, events) = (Arc::clone(&self.executor), self.events.clone());
+        let work = listeners::watch(executor, events, id.clone(), known.unwrap_or_default());
+        let busy = self.tasks.entry(id.clone()).or_default();
+        if let Some(earlier) = busy.listeners.replace(isolation::plain::spawn(work)) {
+            earlier.abort();
         }
     }
 
@@ -205,7 +223,15 @@ impl Actions {
     pub(crate) async fn end(&mut self) {
         let all = std::mem::take(&mut self.tasks).into_values();
         let work: Vec<_> = all
-            .flat_map(|busy| [busy.last, busy.waiter, busy.health, busy.reach])
+            .flat_map(|busy| {
+                [
+                    busy.last,
+                    busy.waiter,
+                    busy.health,
+                    busy.reach,
+                    busy.listeners,
+                ]
+            })
             .flatten()
             .collect();
         work.iter().for_each(JoinHandle::abort);

@@ -214,6 +214,7 @@ impl Driver {
             if matches!(container, Existing::Running(_) | Existing::Checked(..)) {
                 self.actions.watch(id);
                 self.actions.watch_health(id);
+                self.actions.watch_listeners(id, self.worker.status(id));
             }
         }
         let mut pending = PendingWork::default();
@@ -286,10 +287,14 @@ impl Driver {
             Event::Reported(sequence) => self.step(Input::Reported { sequence }, pending),
             Event::Outcome(id, outcome) => {
                 match &outcome {
-                    Outcome::Started(_) => self.actions.watch(&id),
+                    Outcome::Started(_) => {
+                        self.actions.watch(&id);
+                        self.actions.watch_listeners(&id, None);
+                    }
                     Outcome::Checked(_) => {
                         self.actions.watch(&id);
                         self.actions.watch_health(&id);
+                        self.actions.watch_listeners(&id, None);
                     }
                     Outcome::Exited(_) => self.actions.end_reach(&id),
                     Outcome::Removed => self.actions.forget(&id),

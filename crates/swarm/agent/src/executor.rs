@@ -13,6 +13,7 @@ use model::routing::{RouterStatus, RoutingUpdate};
 use model::start::{Answers, Question};
 use model::task::ContainerStatus;
 use model::{NodeDescription, ServiceId, TaskId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -108,6 +109,15 @@ pub trait Executor: Send + Sync + 'static {
     async fn reach(&self, _task: &TaskId, _route: &Route) -> Result<(), String> {
         Ok(())
     }
+    /// Opens the TCP sockets of a running container for inspection. `None` if no client can reach it, or if it uses the
+    /// host's network. The error is for the user. May be dropped at any time.
+    async fn sockets(&self, _task: &TaskId) -> Result<Option<Box<dyn Sockets>>, String> {
+        Ok(None)
+    }
+    /// Whether another task of this task's service takes connections.
+    fn has_serving_peer(&self, _task: &TaskId) -> bool {
+        false
+    }
     /// Streams a running container's current health and every change until it exits. `None` without a health check.
     fn health(&self, task: &TaskId) -> Option<BoxStream<'static, Health>>;
     /// Waits for the started container to exit.
@@ -131,6 +141,14 @@ pub trait Executor: Send + Sync + 'static {
     }
     /// Deletes the kept logs of these services, which have been removed.
     async fn forget_logs(&self, _services: Vec<ServiceId>) {}
+}
+
+/// The TCP sockets of a container. The calls do not block, and their errors are for the user.
+pub trait Sockets: Send + Sync {
+    /// The ports on which it listens, other than only for itself.
+    fn listening(&self) -> Result<BTreeSet<u16>, String>;
+    /// For each of these ports, the number of connections from others that are open or have just ended.
+    fn clients(&self, ports: &BTreeSet<u16>) -> Result<BTreeMap<u16, u64>, String>;
 }
 
 /// A callback that receives a user-facing description of what a task is waiting for.

@@ -20,6 +20,7 @@ mod facts;
 mod heartbeats;
 mod journal;
 mod link;
+mod listeners;
 mod logs;
 mod reach;
 mod routing;
@@ -33,7 +34,7 @@ mod usage;
 pub mod worker;
 
 pub use driver::{AgentConfig, AgentHandle, RunError, run};
-pub use executor::{ExecError, Executor, LogFrame, ProgressFn, Started};
+pub use executor::{ExecError, Executor, LogFrame, ProgressFn, Sockets, Started};
 pub use journal::{Journal, Row, RowError, decode_row, encode_record, task_key};
 pub use session::{ConnectError, Connector, endpoint};
 pub use status::{AgentStatus, Leave};

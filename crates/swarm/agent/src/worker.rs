@@ -2,7 +2,8 @@
 //! the simulator.
 //!
 //! Each task advances through ASSIGNED, ACCEPTED, PREPARING, READY (waits until it should run), STARTING and RUNNING,
-//! and ends as COMPLETE, FAILED, REJECTED or SHUTDOWN. STARTING lasts until the health check passes, if there is one.
+//! and ends as COMPLETE, FAILED, REJECTED or SHUTDOWN. STARTING lasts until the health check passes, if there is one,
+//! and until the task answers on its routes and listens where its predecessor did.
 //! A container that becomes unhealthy later is stopped, and its task fails. With the label
 //! `starling.unhealthy=unready` it keeps running instead, and its task is unready until the check passes again.
 //!
@@ -24,8 +25,8 @@ pub(crate) mod tests;
 mod types;
 
 pub use types::{
-    Action, Existing, Exit, Failure, Health, Input, JournalRecord, JournalWrite, Outcome, Output,
-    SecretsAndConfigs, TaskRecord,
+    Action, Checks, Existing, Exit, Failure, Health, Input, JournalRecord, JournalWrite, Listeners,
+    Outcome, Output, SecretsAndConfigs, TaskRecord,
 };
 
 use entry::{Entry, Next, ReportState};

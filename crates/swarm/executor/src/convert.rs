@@ -392,6 +392,7 @@ pub(crate) mod tests {
             default_log_driver: None,
             stamp: String::new(),
             initializes: false,
+            awaited: Default::default(),
         }
     }
 

@@ -103,10 +103,11 @@ pub fn status(view: &ContainerView) -> ContainerStatus {
 fn details(view: &ContainerView) -> ContainerDetails {
     let mut mounts = view.record.config.mounts.iter();
     ContainerDetails {
-        ports: Vec::new(),
         probe_interval: view.record.process.probe.as_ref().map(Probe::interval),
         has_writable_volume: mounts
             .any(|mount| !mount.read_only && matches!(mount.kind, MountKind::Volume(_))),
+        // The agent watches the ports.
+        ..ContainerDetails::default()
     }
 }
 

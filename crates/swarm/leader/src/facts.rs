@@ -345,6 +345,7 @@ fn shown(task: &Task) -> impl PartialEq + '_ {
         status.container.as_ref().map(|container| &container.id),
         is_well(task),
         task.awaits_checks(),
+        task.awaits_ports(),
     )
 }
 

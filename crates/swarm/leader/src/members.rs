@@ -1,11 +1,11 @@
 //! The facts about a network member other than its addresses.
 
 use model::stack::{self, host_name};
-use model::{Feature, Network, Node, Task};
+use model::{Feature, Network, Node, NodeState, Task};
 use notation::mounts::PROTECTED_LABEL;
 use notation::template::service::expand;
 
-/// The DNS names that refer only to this task. The first is the name of its addresses, and the last is used in SRV
+/// The DNS names that lead to this task whether or not it serves. The first is the name of its addresses, and the last is used in SRV
 /// records. Between them are the names that the task uses for itself and gives to its peers.
 pub(super) fn names(task: &Task, node: &Node, network: &Network) -> Vec<String> {
     let mut names = vec![task.name()];
@@ -30,6 +30,12 @@ pub(super) fn names(task: &Task, node: &Node, network: &Network) -> Vec<String> 
                     names.push(own);
                 }
             }
+        }
+        if task.awaits_ports() && node.status.state != NodeState::Down {
+            // A member of a cluster may listen only after its peers have found it.
+            let has_aliases = stack::has_aliases_on(&network.spec.labels, &task.service_labels);
+            let known = of_service.filter(|it| has_aliases || *it == &*task.service_name);
+            names.extend(known.map(|it| format!("tasks.{it}")));
         }
         names.retain(|name| !name.is_empty());
     }

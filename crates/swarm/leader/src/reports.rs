@@ -1,5 +1,7 @@
 //! Agent reports. They accumulate while a batch is being committed, and are acknowledged once committed.
 
+mod withheld;
+
 use super::io::{Output, ProposalToken, SessionId};
 use super::{Leader, Step};
 use model::{
@@ -7,6 +9,7 @@ use model::{
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
+use withheld::Withheld;
 
 /// The maximum number of statuses per proposal. It keeps an entry well below the message size limit.
 const MAX_BATCH: usize = 4_000;
@@ -27,6 +30,7 @@ pub(super) struct Reports {
     /// Set if all waiting reports are intermediate states, which can wait until this time.
     not_before: Option<Timestamp>,
     under_way: Option<Batch>,
+    withheld: Withheld,
 }
 
 /// A proposal of reports.
@@ -96,10 +100,8 @@ impl Leader {
             // Older managers would drop the mark and the details, and their state would differ.
             status.unready &= matches!(status.state, TaskState::Starting | TaskState::Running)
                 && step.view.has(Feature::Unready);
-            if let Some(container) = &mut status.container {
-                container
-                    .details
-                    .take_if(|_| !step.view.has(Feature::ContainerDetails));
+            if task.node.as_ref() == Some(&node) {
+                self.reports.withheld.take(step.view, &id, &mut status);
             }
             keep_reason(task, known, &mut status);
             if task.node.as_ref() != Some(&node) || !is_new_status(known, &status) {
@@ -122,6 +124,7 @@ impl Leader {
             return;
         }
         self.reports.not_before = None;
+        (self.reports.withheld).release(step.view, &mut self.reports.waiting);
         let (mut changes, mut errors) = (Vec::new(), 0);
         while changes.len() < MAX_BATCH && errors < MAX_BATCH_ERRORS {
             let Some((id, mut status)) = self.reports.waiting.pop_first() else {

@@ -234,6 +234,14 @@ impl Executor for EngineExecutor {
         self.networks.reach(task, route).await
     }
 
+    async fn sockets(&self, task: &TaskId) -> Result<Option<Box<dyn agent::Sockets>>, String> {
+        self.networks.sockets(task).await
+    }
+
+    fn has_serving_peer(&self, task: &TaskId) -> bool {
+        self.networks.has_serving_peer(task)
+    }
+
     fn health(&self, task: &TaskId) -> Option<BoxStream<'static, Health>> {
         self.tasks.health(task)
     }

@@ -1,7 +1,7 @@
 //! The network facts received from the managers. They are also stored in the exec root, so that a restarted daemon can
 //! use them before it has found a manager.
 
-use model::network::{Fact, FactKey, Facts, Protocol};
+use model::network::{Fact, FactKey, Facts, MemberFact, Protocol};
 use model::{Network, NetworkId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -73,6 +73,19 @@ impl KnownFacts {
     pub(super) fn name(&self, network: &NetworkId) -> Option<&str> {
         self.network(network)
             .map(|network| network.spec.name.as_str())
+    }
+
+    /// The task's fact on each of its networks.
+    pub(super) fn memberships(&self, task: &TaskId) -> impl Iterator<Item = &MemberFact> {
+        // Keys of networks come first.
+        let keys = self.facts.keys().map_while(|key| match key {
+            FactKey::Network(network) => Some(FactKey::Member(network.clone(), task.clone())),
+            _ => None,
+        });
+        keys.filter_map(|key| match self.facts.get(&key)? {
+            Fact::Member(member) => Some(&**member),
+            _ => None,
+        })
     }
 
     /// Whether the network has no external connectivity.

@@ -4,6 +4,7 @@ mod avoided;
 mod examining;
 mod facts_view;
 mod reach;
+mod sockets;
 
 pub(crate) use facts_view::FactsView;
 
@@ -37,8 +38,8 @@ use tokio::time::{Instant, error::Elapsed, timeout};
 pub(crate) const DIRECTORY: &str = "networks";
 /// A task that has waited this long for its networks reports that. It takes milliseconds on a host that is not busy.
 const REPORT_WAIT_AFTER: Duration = Duration::from_secs(2);
-/// A task with published ports counts as running once it listens on them, or at the latest this long after its start,
-/// since it may open them only on demand. A health check can wait longer.
+/// How long a task is awaited on its published ports, which it may open only on demand. The agent waits longer for those
+/// on which its predecessor listened.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a stopping task may finish in-flight requests before its stop signal, unless its service overrides this. It
 /// gets no new connections by then. Longer requests are left to the task and its grace period.

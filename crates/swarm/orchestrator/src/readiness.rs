@@ -132,7 +132,7 @@ fn keeps_failing(view: &Store, service: &Service, since: Timestamp) -> Option<St
     let mut tasks = view.tasks_of_service(&service.id);
     if let Some(task) = tasks.find(|it| it.is_wanted() && it.is_out_of_reach()) {
         let why = &task.status.error;
-        return Some(format!("routers cannot reach its task: {why}"));
+        return Some(format!("clients cannot reach its task: {why}"));
     }
     // Its own limit of attempts decides.
     if service.spec.task.restart_policy().max_attempts > 0 {

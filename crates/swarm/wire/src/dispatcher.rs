@@ -8,6 +8,7 @@ use crate::pb::dispatcher as pb;
 use crate::pb::dispatcher::assignment_change::Change as Kind;
 use crate::template::{Reader, Writer};
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignments, Inventory};
+use model::listening::AwaitedPorts;
 use model::{Role, TaskId, TaskStatus};
 use std::sync::Arc;
 
@@ -46,6 +47,9 @@ fn write<'a>(change: &'a AssignmentChange, templates: &mut Writer<'a>) -> pb::As
             default_log_driver: task.default_log_driver.to_wire(),
             stamp: task.stamp.clone(),
             initializes: task.initializes,
+            awaited_ports: task.awaited.ports.to_wire(),
+            required_ports: task.awaited.required.to_wire(),
+            ports_are_optional: task.awaited.is_optional,
         }),
         AssignmentChange::SetDesired(id, desired) => Kind::SetDesired(pb::SetDesired {
             id: id.as_str().into(),
@@ -97,6 +101,11 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
                 default_log_driver: Wire::from_wire(task.default_log_driver)?,
                 stamp: task.stamp,
                 initializes: task.initializes,
+                awaited: AwaitedPorts {
+                    ports: Wire::from_wire(task.awaited_ports)?,
+                    required: Wire::from_wire(task.required_ports)?,
+                    is_optional: task.ports_are_optional,
+                },
             })
         }
         Kind::SetDesired(set) => {

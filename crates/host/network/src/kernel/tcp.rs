@@ -15,6 +15,7 @@ const DESTROY: u16 = 21;
 /// Connection states, as bits in the request.
 const ESTABLISHED: u32 = 1 << 1;
 const SYN_RECEIVED: u32 = 1 << 3;
+const TIME_WAIT: u32 = 1 << 6;
 const CLOSE_WAIT: u32 = 1 << 8;
 const LISTEN: u32 = 1 << 10;
 /// The process has closed the socket, but the peer has not yet acknowledged everything.
@@ -73,6 +74,38 @@ impl Tcp {
         let note = |socket: &[u8]| ports.extend(port(socket));
         self.ask(LISTEN, 0, note).tried(tried)?;
         Ok(ports)
+    }
+
+    /// The ports with a listening socket that is not bound to a loopback address.
+    pub(crate) fn listening_for_others(&self) -> Result<BTreeSet<u16>, KernelError> {
+        let mut ports = BTreeSet::new();
+        let note = |socket: &[u8]| {
+            let local = connection(socket).map(|it| it.local);
+            ports.extend(
+                local
+                    .filter(|it| !it.ip().is_loopback())
+                    .map(|it| it.port()),
+            );
+        };
+        self.ask(LISTEN, 0, note).tried(tried)?;
+        Ok(ports)
+    }
+
+    /// For each of these ports, the number of connections from other addresses that are open or have just ended.
+    pub(crate) fn clients(&self, ports: &BTreeSet<u16>) -> Result<BTreeMap<u16, u64>, KernelError> {
+        let mut counts = BTreeMap::new();
+        let note = |socket: &[u8]| {
+            if let Some(Connection { local, peer }) = connection(socket)
+                && ports.contains(&local.port())
+                && peer.ip() != local.ip()
+                && !peer.ip().is_loopback()
+            {
+                *counts.entry(local.port()).or_default() += 1;
+            }
+        };
+        let states = ESTABLISHED | CLOSE_WAIT | CLOSING | TIME_WAIT;
+        self.ask(states, 0, note).tried(tried)?;
+        Ok(counts)
     }
 
     /// Whether a client of one of these ports is waiting for a response, is receiving one, or has just connected.

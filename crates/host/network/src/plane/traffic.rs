@@ -3,7 +3,7 @@
 use super::{DataPlane, PlaneError};
 use crate::kernel::{KernelError, Tcp};
 use model::TaskId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// The polling interval: the kernel sends no notification when a process listens or has replied. The interval grows,
@@ -13,7 +13,41 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(50);
 /// The time within which the last clients routed to a container arrive. On a busy host, packets wait for the CPU.
 const IN_FLIGHT: Duration = Duration::from_millis(100);
 
+/// The TCP sockets of a container. This keeps its network namespace open.
+#[derive(Debug)]
+pub struct TaskSockets(pub(super) Tcp);
+
+impl TaskSockets {
+    /// The ports on which the container listens, other than only for itself.
+    ///
+    /// # Errors
+    /// When the kernel cannot be queried.
+    pub fn listening(&self) -> Result<BTreeSet<u16>, KernelError> {
+        self.0.listening_for_others()
+    }
+
+    /// For each of these ports, the number of connections from others that are open or have just ended.
+    ///
+    /// # Errors
+    /// When the kernel cannot be queried.
+    pub fn clients(&self, ports: &BTreeSet<u16>) -> Result<BTreeMap<u16, u64>, KernelError> {
+        self.0.clients(ports)
+    }
+}
+
 impl DataPlane {
+    /// Opens a container's sockets. `None` if it is not attached, or if no client can connect to it.
+    ///
+    /// # Errors
+    /// When the kernel cannot be queried.
+    pub async fn sockets(&self, task: &TaskId) -> Result<Option<TaskSockets>, KernelError> {
+        let namespace = self.0.state.lock().await.reachable_namespace(task);
+        match namespace {
+            Some(namespace) => Ok(Some(TaskSockets(Tcp::of(&namespace).await?))),
+            None => Ok(None),
+        }
+    }
+
     /// Waits until a container listens on all of these TCP ports. Returns immediately if it is not attached.
     ///
     /// # Errors

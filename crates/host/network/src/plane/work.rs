@@ -204,6 +204,14 @@ impl State {
     pub(super) fn namespace(&self, task: &TaskId) -> Option<Namespace> {
         self.containers.get(task).map(Container::namespace)
     }
+
+    /// The same, if it is on a network or has a port of the host, so that clients can connect to it.
+    pub(super) fn reachable_namespace(&self, task: &TaskId) -> Option<Namespace> {
+        let container = self.containers.get(task)?;
+        let joining = &container.record.joining;
+        let is_reachable = !joining.attachments.is_empty() || !joining.ports.is_empty();
+        is_reachable.then(|| container.namespace())
+    }
 }
 
 impl Shared {

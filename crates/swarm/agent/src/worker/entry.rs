@@ -1,12 +1,13 @@
 //! One task on this node: its state, its container and the action in progress.
 
 use super::types::{
-    Action, Existing, Exit, Failure, Health, Outcome, SecretsAndConfigs, TaskRecord,
+    Action, Checks, Existing, Exit, Failure, Health, Listeners, Outcome, SecretsAndConfigs,
+    TaskRecord,
 };
 use model::assignment::AssignedTask;
-use model::route::{self, Route, stays_when_unhealthy};
+use model::route::{self, stays_when_unhealthy};
 use model::secret_or_config::{self, SecretOrConfigKind};
-use model::task::ContainerStatus;
+use model::task::{ContainerDetails, ContainerStatus};
 use model::{DesiredState, SecretOrConfigId, TaskState, TaskStatus, Timestamp};
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ const OOM_CAUSE: &str = "killed by the kernel: out of memory";
 const CHECKING: &str = "starting: waiting for the health check to succeed";
 /// A task's message until it answers on its routes.
 const REACHING: &str = "starting: waiting until routers can reach it";
+/// A task's message until it has opened its ports.
+const LISTENING: &str = "starting: waiting until it listens where its predecessor did";
 /// Maximum transient errors (failing probes, retried actions) reported per state. Each may have a different text and
 /// costs a Raft log write. After that, only the next state is reported. This covers the first failing probe in the
 /// start period and, as reports come at doubling counts, more than a hundred after it.
@@ -61,11 +64,11 @@ pub(super) enum Busy {
     Remove,
 }
 
-/// How far the check has come that routers can reach the container.
+/// How far the check has come that clients can reach the container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Reach {
     NotYet,
-    Due(Vec<Route>),
+    Due(Checks),
     UnderWay,
 }
 
@@ -211,7 +214,13 @@ impl Entry {
     }
 
     /// Adopts the container that was found at startup, if any.
-    pub(super) fn adopt(&mut self, found: Option<Existing>, now: Timestamp) {
+    pub(super) fn adopt(&mut self, mut found: Option<Existing>, now: Timestamp) {
+        if let Some(Existing::Running(it) | Existing::Checked(it, _) | Existing::Exited(it, _)) =
+            &mut found
+            && let Some((new, known)) = it.details.as_mut().zip(self.details())
+        {
+            (new.ports, new.busiest_port) = (known.ports.clone(), known.busiest_port);
+        }
         let over = self.status.state.is_terminal();
         let ran = self.status.state >= TaskState::Running;
         match found {
@@ -270,21 +279,47 @@ impl Entry {
         self.status = TaskStatus::new(state, now, message);
     }
 
-    /// The container is up, and healthy if it has a check. A task with routes must also be reached before it first runs.
+    /// The container is up, and healthy if it has a check. It must also be within its clients' reach before it first runs.
     fn passed(&mut self, container: ContainerStatus, now: Timestamp) {
         if self.status.state < TaskState::Running && self.reach != Reach::NotYet {
             return;
         }
-        let routes = match self.status.state {
-            TaskState::Running => Vec::new(),
-            _ => route::to_check(&self.task.service_labels),
+        let checks = match self.status.state {
+            TaskState::Running => Checks::default(),
+            _ => Checks {
+                routes: route::to_check(&self.task.service_labels),
+                ports: self.task.awaited.clone(),
+            },
         };
-        if routes.is_empty() {
+        let has_routes = !checks.routes.is_empty();
+        if !has_routes && checks.ports.ports.is_empty() {
             return self.running(container, now);
         }
         self.status.container = Some(container);
-        self.settle(TaskState::Starting, now, REACHING);
-        self.reach = Reach::Due(routes);
+        if let Some(details) = self.details() {
+            details.awaits_ports = !has_routes;
+        }
+        let message = if has_routes { REACHING } else { LISTENING };
+        self.settle(TaskState::Starting, now, message);
+        self.reach = Reach::Due(checks);
+    }
+
+    fn details(&mut self) -> Option<&mut ContainerDetails> {
+        self.status.container.as_mut()?.details.as_mut()
+    }
+
+    /// A container that is being stopped closes its ports, but its successor must still learn of them.
+    fn listens(&mut self, Listeners { ports, busiest }: Listeners) {
+        let is_ending = self.given_up() || self.unhealthy || self.container != Container::Running;
+        let is_new = |it: &&mut ContainerDetails| it.ports != ports || it.busiest_port != busiest;
+        let Some(details) = self.details().filter(is_new).filter(|_| !is_ending) else {
+            return;
+        };
+        (details.ports, details.busiest_port) = (ports, busiest);
+        // Before that, the next state carries them.
+        if self.status.state == TaskState::Running {
+            (self.report_state, self.unwritten) = (ReportState::Due, true);
+        }
     }
 
     fn awaits_reach(&self) -> bool {
@@ -303,14 +338,19 @@ impl Entry {
         }
     }
 
-    fn running(&mut self, container: ContainerStatus, now: Timestamp) {
+    fn running(&mut self, mut container: ContainerStatus, now: Timestamp) {
+        if let Some(details) = &mut container.details {
+            details.awaits_ports = false;
+        }
         let known = self.status.state == TaskState::Running;
         let has_reason = self.status.unready || !self.status.error.is_empty();
-        if known && !has_reason && self.status.container.as_ref() == Some(&container) {
-            return;
-        }
+        // A newer daemon may know more details of a container that it adopts, which the next session reports.
+        let is_same = |it: &ContainerStatus| it.id == container.id && it.pid == container.pid;
+        let is_same = self.status.container.as_ref().is_some_and(is_same);
         self.status.container = Some(container);
-        self.settle(TaskState::Running, now, "started");
+        if !known || has_reason || !is_same {
+            self.settle(TaskState::Running, now, "started");
+        }
     }
 
     fn exited(&mut self, mut exit: Exit) {
@@ -361,6 +401,7 @@ impl Entry {
             Outcome::Started(container) => self.started(container, now),
             Outcome::Checked(container) => self.checked(container),
             Outcome::Health(health) => self.health(health, now),
+            Outcome::Listens(listeners) => self.listens(listeners),
             Outcome::Reached if self.awaits_reach() => {
                 let container = self.status.container.clone().unwrap_or_default();
                 self.running(container, now);
@@ -431,7 +472,7 @@ impl Entry {
                 let container = self.status.container.clone().unwrap_or_default();
                 self.passed(container, now);
             }
-            // A task whose routes are being checked has been healthy.
+            // A task whose routes or ports are being checked has been healthy.
             Health::Unhealthy(why)
                 if starting && self.task.initializes && self.reach == Reach::NotYet =>
             {
@@ -557,8 +598,8 @@ impl Entry {
             return self.clean_up();
         }
         if self.container == Container::Running {
-            if let Reach::Due(routes) = &mut self.reach {
-                let action = Action::Reach(self.task.id.clone(), std::mem::take(routes));
+            if let Reach::Due(checks) = &mut self.reach {
+                let action = Action::Reach(self.task.id.clone(), std::mem::take(checks));
                 self.reach = Reach::UnderWay;
                 if !self.unhealthy {
                     return Next::Do(action);

@@ -1,5 +1,6 @@
 pub(crate) mod fixture;
 mod health;
+mod ports;
 mod random;
 mod reach;
 mod restart;

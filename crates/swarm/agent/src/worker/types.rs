@@ -1,6 +1,7 @@
 //! Inputs and outputs of the worker state machine.
 
 use model::assignment::{AssignedTask, Assignments};
+use model::listening::AwaitedPorts;
 use model::route::Route;
 use model::task::ContainerStatus;
 use model::{NodeId, SecretOrConfig, SecretOrConfigId, TaskId, TaskStatus, Timestamp};
@@ -92,13 +93,31 @@ pub enum Action {
     Prepare(Box<AssignedTask>, SecretsAndConfigs),
     /// Start the prepared container. Answered by `Started`, `Checked`, `StartFailed` or `CannotRun`; later by `Exited`.
     Start(TaskId),
-    /// Check these routes of the running container until they pass, beside the task's other actions. Answered by
+    /// Repeat these checks of the running container until they pass, beside the task's other actions. Answered by
     /// `Reached`, possibly after `Unreached`, unless the container exits or is stopped.
-    Reach(TaskId, Vec<Route>),
+    Reach(TaskId, Checks),
     /// Signal, grace period, kill; nothing to do when nothing runs. Answered by `Stopped` or `StopFailed`.
     Stop(TaskId),
     /// Remove the container and all that belongs to it. Answered by `Removed` or `RemoveFailed`.
     Remove(TaskId),
+}
+
+/// What shows that clients can reach a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Checks {
+    /// The routes on which it must answer.
+    pub routes: Vec<Route>,
+    /// The ports on which it must listen.
+    pub ports: AwaitedPorts,
+}
+
+/// The TCP ports at which others reach a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Listeners {
+    /// In ascending order.
+    pub ports: Vec<u16>,
+    /// The one among several with the most clients.
+    pub busiest: Option<u16>,
 }
 
 /// Secrets and configs by their ids.
@@ -125,13 +144,15 @@ pub enum Outcome {
     CannotRun(ContainerStatus, String),
     /// The current result of the health check.
     Health(Health),
-    /// Routers can reach the container.
+    /// Where the running container listens now.
+    Listens(Listeners),
+    /// Clients can reach the container.
     Reached,
     /// They cannot yet.
     Unreached {
         /// What the container does instead, for the user.
         why: String,
-        /// Whether the route's time for that has passed.
+        /// Whether its time for that has passed.
         is_late: bool,
     },
     /// The process exited, by itself or because it was stopped.

@@ -8,7 +8,10 @@ use super::leaving::Leaving;
 use super::liveness::NodeHello;
 use super::{Leader, Step};
 use model::assignment::{self, AssignedTask, AssignmentChange, Assignments, HeldAssignments};
-use model::{DesiredState, NetworkId, NodeId, SecretOrConfigId, Task, TaskId, TaskState};
+use model::listening::AwaitedPorts;
+use model::{
+    DesiredState, Feature, NetworkId, NodeId, NodeState, SecretOrConfigId, Task, TaskId, TaskState,
+};
 use secrets_and_configs::{SecretsAndConfigs, weight};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -312,5 +315,17 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
             .and_then(|cluster| cluster.spec.log_driver.clone().map(Box::new)),
         stamp: view.stamp_of(&task.service).cloned().unwrap_or_default(),
         initializes: orchestrator::initializes(view, task),
+        awaited: awaited_ports(view, task),
     }
+}
+
+fn awaited_ports(view: &Store, task: &Task) -> AwaitedPorts {
+    let node = |task: &Task| view.node(task.placed_on()?);
+    let can_wait = node(task).is_some_and(|it| it.has(Feature::ContainerDetails));
+    if !can_wait || task.status.state >= TaskState::Running {
+        return AwaitedPorts::default();
+    }
+    let slot = view.tasks_in_slot(&task.service, &task.slot_key());
+    let is_lost = |it: &Task| node(it).is_none_or(|it| it.status.state == NodeState::Down);
+    AwaitedPorts::of(task, slot, view.tasks_of_service(&task.service), is_lost)
 }

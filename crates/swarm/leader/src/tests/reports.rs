@@ -101,3 +101,52 @@ fn long_errors_are_shortened_and_spread_over_several_entries() {
     let ends = [0, 1].map(|at| h.store.task(&ids[at]).unwrap().status.error[4095..].to_owned());
     assert_eq!(ends, ["x", "x…"]);
 }
+
+/// Reports that the task's container listens on port 80.
+fn report_port(h: &mut Harness, id: &TaskId) {
+    let mut status = h.store.task(id).unwrap().status.clone();
+    status.container = Some(ContainerStatus {
+        details: Some(model::task::ContainerDetails {
+            ports: vec![80],
+            ..Default::default()
+        }),
+        ..Default::default()
+    });
+    h.report("a", vec![(id.clone(), status)]);
+    h.settle();
+}
+
+#[test]
+fn ports_that_were_reported_under_a_hold_reach_the_successor_after_it() {
+    let mut h = super::routing::current(&["a"]);
+    let mut spec = replicated("web", 1);
+    spec.endpoint = Some(model::service::EndpointSpec {
+        mode: None,
+        ports: vec![model::network::Port {
+            name: String::new(),
+            protocol: model::network::Protocol::Tcp,
+            target: 80,
+            published: 8080,
+            mode: model::network::PublishMode::Host,
+            address: None,
+        }],
+    });
+    let web = h.create(spec.clone());
+    h.settle();
+    let old = h.running(&web).pop_first().unwrap();
+    let has_details = |h: &Harness| {
+        let container = h.store.task(&old).unwrap().status.container.as_ref();
+        container.unwrap().details.is_some()
+    };
+    report_port(&mut h, &old);
+    assert!(!has_details(&h));
+    let format = model::Feature::ContainerDetails.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+    h.settle();
+    assert!(has_details(&h));
+    h.update(&web, changed(&spec, |it| it.force_update += 1))
+        .unwrap();
+    h.settle();
+    let new = h.agents["a"].tasks.values().find(|it| it.id != old);
+    assert_eq!(new.unwrap().awaited.required, [80]);
+}

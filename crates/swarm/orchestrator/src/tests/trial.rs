@@ -130,7 +130,7 @@ fn an_update_fails_after_ten_minutes_unless_a_task_with_data_is_starting() {
         world.details = Some(ContainerDetails {
             has_writable_volume,
             probe_interval: Some(5 * SECOND),
-            ports: Vec::new(),
+            ..ContainerDetails::default()
         });
         world.create(1, |_| {});
         world.update(|s| image(s, "hung"));

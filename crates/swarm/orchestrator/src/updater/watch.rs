@@ -312,7 +312,7 @@ impl Cause {
                 format!("{what} due to failure or early termination of task {task}{why}")
             }
             Cause::OutOfReach(task, why) => {
-                format!("{what} because routers cannot reach task {task}: {why}")
+                format!("{what} because clients cannot reach task {task}: {why}")
             }
             Cause::Overdue(text) => text,
         }

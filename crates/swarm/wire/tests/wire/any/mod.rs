@@ -442,6 +442,8 @@ pub fn desired() -> impl Strategy<Value = DesiredState> {
 pub fn task_status() -> BoxedStrategy<TaskStatus> {
     let details = (vec(any::<u16>(), 0..3), of(duration()), any::<bool>()).prop_map(
         |(ports, probe_interval, has_writable_volume)| model::task::ContainerDetails {
+            busiest_port: ports.first().copied().filter(|it| *it != 0),
+            awaits_ports: ports.len() == 1,
             ports,
             probe_interval,
             has_writable_volume,
