@@ -43,6 +43,7 @@ mod one_host;
 mod one_off;
 mod one_replica;
 mod one_writer;
+mod own_probes;
 mod panels;
 mod pebble;
 mod pins;

@@ -40,6 +40,8 @@ pub(crate) struct Container {
     pub(crate) monitored: AtomicU64,
     /// See [`Engine::probe_early`](crate::Engine::probe_early).
     pub(crate) probes_early: AtomicBool,
+    /// See [`Engine::running_probe`](crate::Engine::running_probe).
+    pub(crate) probe_process: watch::Sender<crate::health::ProbeProcess>,
     /// The last run whose OOM kills are watched.
     pub(crate) oom_watched: AtomicU64,
     /// The state at the last exit. A slow watcher of `state` may miss it because of the next run.
@@ -98,6 +100,7 @@ impl Container {
             hidden: std::sync::OnceLock::new(),
             monitored: AtomicU64::new(0),
             probes_early: AtomicBool::new(false),
+            probe_process: watch::Sender::default(),
             oom_watched: AtomicU64::new(0),
             ends: watch::Sender::default(),
             holds: watch::Sender::default(),

@@ -3,8 +3,10 @@
 //! Names, defaults and rules are Docker's (`moby/daemon/health.go`). Only the early probes of starting tasks are ours.
 
 mod monitor;
+mod process;
 
 pub(crate) use monitor::watch;
+pub(crate) use process::ProbeProcess;
 
 use crate::config::HealthConfig;
 use images::ImageConfig;

@@ -5,6 +5,7 @@
 //! format by hand, because the existing crates pull in a dozen dependencies.
 
 mod answer;
+mod exception;
 mod message;
 mod resolver;
 mod socket_store;
@@ -13,6 +14,8 @@ mod sockets;
 mod tests;
 mod upstreams;
 
+pub(crate) use exception::Exception;
+pub use exception::{Exceptions, Query};
 pub use resolver::Resolver;
 pub(crate) use socket_store::SocketStore;
 pub use sockets::{SocketError, Sockets};

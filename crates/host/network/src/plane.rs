@@ -188,6 +188,11 @@ impl DataPlane {
         self.0.local.get_or_init(|| local);
     }
 
+    /// Sets the queries that the tasks' resolvers answer differently. Only the first call counts.
+    pub fn except(&self, exceptions: Box<dyn crate::dns::Exceptions>) {
+        self.0.exceptions.get_or_init(|| exceptions);
+    }
+
     /// Applies new facts to the kernel, and retries whatever failed before.
     ///
     /// # Errors

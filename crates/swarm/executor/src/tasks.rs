@@ -296,6 +296,12 @@ impl Tasks {
         ))
     }
 
+    /// The session of the task's health probe, if one is running.
+    pub async fn running_probe(&self, task: &TaskId) -> Option<i32> {
+        let id = self.index.borrow().get(task).cloned()?;
+        self.engine.running_probe(&id).await
+    }
+
     /// All task containers.
     pub fn containers(&self) -> Vec<TaskContainer> {
         let index = self.index.borrow().clone();

@@ -51,6 +51,7 @@ impl EngineExecutor {
         copies: Copies,
         presence_port: Option<u16>,
     ) -> EngineExecutor {
+        networks.lead_probes_to_their_tasks(tasks.clone());
         EngineExecutor {
             tasks,
             host,

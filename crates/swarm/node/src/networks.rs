@@ -3,6 +3,7 @@
 mod avoided;
 mod examining;
 mod facts_view;
+mod probes;
 mod reach;
 mod sockets;
 

@@ -1,5 +1,6 @@
 //! Runs a container's health probe for as long as the container runs. Containers without a check have no monitor.
 
+use super::process::Probing;
 use super::{Health, HealthStatus, MAX_OUTPUT, PROBE_FAILED, Probe, ProbeResult};
 use crate::clock;
 use crate::engine::{Container, Engine, Inner};
@@ -121,9 +122,10 @@ async fn run(engine: &Engine, container: &Container, probe: &Probe) -> Option<Pr
         ..ExecSpec::default()
     };
     let supervisor = engine.0.supervisor();
-    let mut program = None;
+    let (mut program, probing) = (None, Probing::begin(container));
     let ran = tokio::time::timeout(probe.timeout(), async {
         let started = supervisor.start_exec(&container.id, spec).await?;
+        probing.runs_as(started.pid);
         program.insert(started).wait().await
     });
     let (exit_code, output) = match ran.await {

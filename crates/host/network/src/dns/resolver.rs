@@ -1,13 +1,14 @@
 //! The DNS server for one container.
 
-use super::Zone;
 use super::answer::{Answer, Transport, answer, longest};
 use super::message::{Code, LONGEST_QUESTION, Question, code_of_reply};
 use super::sockets::{SocketError, Sockets, read_message, write_message};
 use super::upstreams::Upstreams;
+use super::{Exception, Zone};
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{Semaphore, watch};
@@ -43,6 +44,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 #[must_use = "the resolver stops when it is dropped"]
 pub struct Resolver {
     _tasks: JoinSet<()>,
+    exception: Arc<OnceLock<Exception>>,
 }
 
 impl Resolver {
@@ -63,7 +65,9 @@ impl Resolver {
     ) -> Result<Resolver, SocketError> {
         let udp = UdpSocket::from_std(sockets.udp)?;
         let tcp = TcpListener::from_std(sockets.tcp)?;
+        let exception = Arc::<OnceLock<Exception>>::default();
         let context = Arc::new(ResolverContext {
+            exception: Arc::clone(&exception),
             zone,
             upstreams,
             turns: Semaphore::new(limits.sockets),
@@ -75,22 +79,37 @@ impl Resolver {
             Arc::clone(&context),
         )));
         tasks.spawn(isolation::plain::boxed(serve_connections(tcp, context)));
-        Ok(Resolver { _tasks: tasks })
+        Ok(Resolver {
+            _tasks: tasks,
+            exception,
+        })
+    }
+
+    /// Sets the exceptions to the zone. Only the first call counts.
+    pub(crate) fn except(&self, exception: impl FnOnce() -> Exception) {
+        self.exception.get_or_init(exception);
     }
 }
 
 /// The state shared by all queries of a container.
 struct ResolverContext {
     zone: watch::Receiver<Arc<Zone>>,
+    exception: Arc<OnceLock<Exception>>,
     upstreams: Upstreams,
     turns: Semaphore,
     limits: Limits,
 }
 
 impl ResolverContext {
-    fn answer(&self, message: &[u8], transport: Transport) -> Answer {
+    async fn answer(&self, message: &[u8], transport: Transport, client: SocketAddr) -> Answer {
         let zone = Arc::clone(&self.zone.borrow());
-        answer(message, &zone, transport, backoff::random())
+        let usual = answer(message, &zone, transport, backoff::random());
+        match (&usual, self.exception.get()) {
+            (Answer::Reply(_), Some(it)) => {
+                it.answer(message, transport, client).await.unwrap_or(usual)
+            }
+            _ => usual,
+        }
     }
 
     /// Queries the servers in turn until one answers. "No such name" counts as an answer.
@@ -137,7 +156,7 @@ async fn serve_datagrams(socket: UdpSocket, context: Arc<ResolverContext>) {
         };
         let message = &buffer[..length];
         // A reply that cannot be sent is lost like any other datagram, and the client retries.
-        match context.answer(message, Transport::Udp) {
+        match context.answer(message, Transport::Udp, client).await {
             Answer::Nothing => {}
             Answer::Reply(reply) => drop(socket.send_to(&reply, client).await),
             Answer::Upstream(question) => {
@@ -184,10 +203,10 @@ async fn serve_connections(listener: TcpListener, context: Arc<ResolverContext>)
 
 /// Answers queries in sequence, until the connection is idle for too long or a message cannot be answered.
 async fn serve_connection(mut stream: TcpStream, context: &ResolverContext) -> io::Result<()> {
-    let idle = context.limits.idle;
+    let (idle, client) = (context.limits.idle, stream.peer_addr()?);
     loop {
         let message = timeout(idle, read_message(&mut stream, LONGEST_QUESTION)).await??;
-        let reply = match context.answer(&message, Transport::Tcp) {
+        let reply = match context.answer(&message, Transport::Tcp, client).await {
             Answer::Nothing => return Ok(()),
             Answer::Reply(reply) => reply,
             Answer::Upstream(question) => {

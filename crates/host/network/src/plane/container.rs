@@ -7,7 +7,7 @@ use super::plan;
 use super::record::Record;
 use super::view::View;
 use super::{Joining, PlaneError};
-use crate::dns::{SocketStore, Sockets, Upstreams};
+use crate::dns::{Exception, Exceptions, SocketStore, Sockets, Upstreams};
 use crate::kernel::{KernelError, Kind, Link, Links, Mac, Namespace, ReturnRoute, Veth, sysctl};
 use crate::nft::{ContainerRules, Filter, Ingress, Mesh, Overlap};
 use ipnet::IpNet;
@@ -15,7 +15,7 @@ use model::{NetworkId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The name prefix of the host's ends of the veth pairs.
 pub(crate) const VETH_PREFIX: &str = "sc";
@@ -117,6 +117,16 @@ impl Container {
         let new = ingress.map(|ingress| access.exposure(ingress, &self.record.joining.task));
         if self.exposure != new {
             (self.exposure, self.view) = (new, None);
+        }
+    }
+
+    /// Gives its resolver these exceptions, if it has one.
+    pub(super) fn except(&self, all: &Arc<OnceLock<Box<dyn Exceptions>>>) {
+        if let Some(names) = &self.names {
+            names.resolver.except(|| Exception {
+                task: self.record.joining.task.clone(),
+                all: Arc::clone(all),
+            });
         }
     }
 

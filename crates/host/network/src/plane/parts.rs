@@ -87,7 +87,7 @@ pub(crate) struct Names {
     /// Its port on [`RESOLVER`].
     pub(crate) port: u16,
     zone: watch::Sender<Arc<Zone>>,
-    _resolver: Resolver,
+    pub(super) resolver: Resolver,
 }
 
 impl Names {
@@ -109,7 +109,7 @@ impl Names {
         Ok(Names {
             port,
             zone,
-            _resolver: Resolver::start(sockets, changes, upstreams)?,
+            resolver: Resolver::start(sockets, changes, upstreams)?,
         })
     }
 

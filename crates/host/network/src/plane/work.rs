@@ -60,6 +60,7 @@ pub(super) struct Shared {
     pub(super) repairs: watch::Sender<u64>,
     /// This host's local networks.
     pub(super) local: OnceLock<LocalNetworks>,
+    pub(super) exceptions: Arc<OnceLock<Box<dyn crate::dns::Exceptions>>>,
     pub(super) problems: Problems,
     /// Whom this host probes, and what it has found; nothing before the first facts.
     pub(super) targets: watch::Sender<Option<Targets>>,
@@ -257,6 +258,7 @@ impl Shared {
             state: Mutex::new(state),
             repairs: watch::Sender::new(0),
             local: OnceLock::new(),
+            exceptions: Arc::default(),
             problems: Problems::default(),
             targets: watch::Sender::default(),
             reach: watch::Sender::default(),
@@ -515,7 +517,9 @@ impl Shared {
                 let (links, upstreams) = (&self.links, &self.upstreams);
                 let done =
                     container.follow(links, all, &view, outside, upstreams, &self.socket_store);
-                done.await.err().map(|error| (task.clone(), error))
+                let done = done.await;
+                container.except(&self.exceptions);
+                done.err().map(|error| (task.clone(), error))
             });
         }
         let failed = stream::iter(each).buffer_unordered(CONTAINERS_AT_ONCE);
