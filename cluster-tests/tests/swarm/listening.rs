@@ -14,7 +14,7 @@ use test_support::DEADLINE;
 /// The nodes poll the ports of a young task more often than this.
 const UNTIL_REPORTED: Duration = Duration::from_secs(2);
 
-pub(crate) fn cluster_with_network(workers: usize) -> Result<(Cluster, Api)> {
+pub(crate) fn cluster_with_network(workers: u8) -> Result<(Cluster, Api)> {
     let cluster = Cluster::builder().workers(workers).start()?;
     let api = cluster.host("m1").api();
     let addresses = json!({"Config": [{"Subnet": "10.77.0.0/24"}]});

@@ -60,6 +60,7 @@ mod releases;
 mod rented;
 mod rotation;
 mod routes;
+mod running_requests;
 mod scale;
 mod schedules;
 mod services_further;

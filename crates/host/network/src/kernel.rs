@@ -38,7 +38,7 @@ pub(crate) use reserve::sctp;
 pub(crate) use reserve::{Reservation, reserve};
 pub(crate) use return_route::ReturnRoute;
 pub(crate) use stacked::Stacked;
-pub(crate) use tcp::{Connection, Tcp};
+pub(crate) use tcp::{Connection, Tcp, Transfer};
 
 use std::io;
 

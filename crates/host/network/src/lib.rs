@@ -57,8 +57,8 @@ pub use kernel::KernelError;
 pub use kernel::sysctl::has_v6 as has_ipv6;
 pub use names::use_linked_services_only;
 pub use plane::{
-    DataPlane, Diagnostics, HostAccess, Joining, PlaneError, Settings, TaskSockets,
-    resolve_without_daemon,
+    DataPlane, Diagnostics, HostAccess, Joining, PlaneError, REQUEST_LIMIT, RunningRequests,
+    Settings, TaskSockets, resolve_without_daemon,
 };
 pub use router_rules::RouterRules;
 pub use secure::can_encrypt;

@@ -46,7 +46,10 @@ pub(crate) async fn serve(
         Box::pin(serve_http2(&client, io)).await;
     } else if let Some((io, early)) = Box::pin(serve_http1(&client, io)).await {
         match client.tunnel.take() {
-            Some(tunnel) => Box::pin(tunnel.run(io, early, client.limits().stall)).await,
+            Some(tunnel) => {
+                let _counted = client.worker.shared.tunnels.clone();
+                Box::pin(tunnel.run(io, early, client.limits().stall)).await;
+            }
             None => drop(Box::pin(timeout(LINGER, linger(io))).await),
         }
     }

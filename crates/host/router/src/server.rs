@@ -37,6 +37,8 @@ pub(crate) struct Shared {
     pub(crate) admission: Mutex<Admission>,
     /// Notified when the last connection ends.
     pub(crate) drained: Condvar,
+    /// Each upgraded connection holds a reference.
+    pub(crate) tunnels: Arc<()>,
 }
 
 struct Control {
@@ -79,6 +81,7 @@ impl Server {
             access_log: AccessLog::start(access_log)?,
             admission: Mutex::new(Admission::new(limits.connections)),
             drained: Condvar::new(),
+            tunnels: Arc::default(),
         });
         let threads = (0..count).map(|_| worker::start(shared.clone()));
         let threads = threads.collect::<io::Result<Vec<_>>>()?;
@@ -160,6 +163,11 @@ impl Server {
             worker.requests.borrow().values().map(|it| it.get()).sum()
         };
         self.on_each(count).into_iter().sum()
+    }
+
+    /// The number of websockets and other upgraded connections.
+    pub fn tunnels(&self) -> usize {
+        Arc::strong_count(&self.shared.tunnels) - 1
     }
 
     /// Begins the drain: closes this process's listeners, and asks clients to use new connections. An idle HTTP/1

@@ -170,7 +170,7 @@ impl Worker {
         for (id, tasks) in &changes.tasks {
             let service = state.services.entry(id.clone()).or_default();
             for task in service.tasks.borrow_mut().replace(tasks) {
-                upstream::retire(self, task);
+                upstream::retire(self, task, service.spec.is_some());
             }
         }
         for id in changes

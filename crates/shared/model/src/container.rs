@@ -37,7 +37,7 @@ pub struct ContainerSpec {
     /// Time between the stop signal and SIGKILL; 10 s when absent.
     pub stop_grace_period: Option<Duration>,
     /// How long requests in flight may take to finish before the stop signal, once the task receives no new
-    /// connections; 2 s when absent.
+    /// connections. When absent, that is 30 s while another task serves, and otherwise 2 s.
     pub drain_period: Option<Duration>,
     /// The root file system is read-only.
     pub read_only: bool,

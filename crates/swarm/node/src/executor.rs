@@ -256,8 +256,12 @@ impl Executor for EngineExecutor {
 
     async fn stop(&self, task: &TaskId) -> Result<(), ExecError> {
         let view = self.tasks.find(task);
+        let health = view.as_ref().and_then(|view| view.state.health.as_ref());
+        // The requests of an unhealthy task may never end.
+        let is_unhealthy = health.is_some_and(|it| it.status == engine::HealthStatus::Unhealthy);
+        let is_urgent = || is_unhealthy || self.host.routing().is_leaving();
         let drain_period = view.and_then(|view| view.record.config.drain_period);
-        self.networks.at_rest(task, drain_period).await;
+        self.networks.at_rest(task, drain_period, is_urgent).await;
         self.tasks.stop(task).await?;
         self.networks.leave(task).await;
         Ok(())

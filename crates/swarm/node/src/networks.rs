@@ -1,6 +1,7 @@
 //! Applies the managers' network facts to this host's data plane in order, and attaches tasks to their networks.
 
 mod avoided;
+mod drain;
 mod examining;
 mod facts_view;
 mod probes;
@@ -42,9 +43,6 @@ const REPORT_WAIT_AFTER: Duration = Duration::from_secs(2);
 /// How long a task is awaited on its published ports, which it may open only on demand. The agent waits longer for those
 /// on which its predecessor listened.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a stopping task may finish in-flight requests before its stop signal, unless its service overrides this. It
-/// gets no new connections by then. Longer requests are left to the task and its grace period.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for an exited process's last data to be acknowledged. It takes a round trip, unless the peer is
 /// gone.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -304,12 +302,6 @@ impl Networks {
             let listens = self.plane.listens(task, &ports);
             note(task, timeout(LISTEN_TIMEOUT, listens).await);
         }
-    }
-
-    /// Waits until a task that is about to be stopped has no requests in flight, or the wait times out.
-    pub(crate) async fn at_rest(&self, task: &TaskId, limit: Option<Duration>) {
-        let rests = self.plane.rests(task);
-        note(task, timeout(limit.unwrap_or(DRAIN_TIMEOUT), rests).await);
     }
 
     /// Takes an exited task off its networks, so that other tasks may get its addresses and ports.

@@ -39,7 +39,7 @@ pub(crate) const MAX_REQUEST_BYTES: usize = 1 << 30;
 pub(crate) const MAX_ANSWER_BYTES: usize = crate::MAX_COUNTED_ROUTES * 2048;
 /// What a new router prints once it listens on its control socket.
 pub(crate) const READY: &str = "ready";
-/// How long running requests may take once a node no longer routes. Their tasks or their host are about to stop.
+/// How long a router that is no longer wanted runs if it is idle, or if its host is about to stop.
 pub(crate) const SHORT_DRAIN: Duration = Duration::from_secs(3);
 
 /// The content of [`SETUP`].
@@ -63,6 +63,8 @@ pub(crate) struct Hello {
     pub(crate) drains: bool,
     /// The number of its requests in progress.
     pub(crate) requests: usize,
+    /// The number of its websockets and other upgraded connections.
+    pub(crate) tunnels: usize,
     /// Whether a load balancer checks its health.
     pub(crate) is_checked: bool,
 }

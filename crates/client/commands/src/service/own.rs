@@ -34,7 +34,7 @@ pub(super) struct OwnFlags {
     /// Number of tasks that an update replaces before it waits for 'service promote', 0 for no wait (default 0)
     #[arg(long, value_name = "N")]
     pub update_canary: Option<u64>,
-    /// Time for in-flight requests to finish before a task is stopped; new ones go to other tasks (default 2s)
+    /// Time for in-flight requests to finish before a task is stopped; new ones go to other tasks (default 30s, or 2s if none serves)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration)]
     pub drain_period: Option<i64>,
     /// Time that a replaced task stays reachable at its own address, for proxies that poll for tasks (default 0s)

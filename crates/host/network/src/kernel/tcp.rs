@@ -6,6 +6,7 @@ use nix::sys::socket::SockProtocol;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 /// The request for the sockets of one family.
 const SOCKETS_BY_FAMILY: u16 = 20;
@@ -30,6 +31,10 @@ const SINCE_RECEIVED: usize = 52;
 /// Offsets in `tcp_info`: bytes acknowledged by the peer, and bytes received.
 const SENT: usize = 120;
 const RECEIVED: usize = 128;
+/// Offsets in `tcp_info`: bytes that wait until the peer has room, and segments with data in each direction.
+const UNSENT: usize = 144;
+const SEGMENTS_IN: usize = 152;
+const SEGMENTS_OUT: usize = 156;
 
 /// The size of a request, and of a socket record before its attributes.
 const QUESTION: usize = 56;
@@ -54,6 +59,19 @@ const FAR_PAUSE: u32 = 300;
 pub(crate) struct Connection {
     pub(crate) local: SocketAddr,
     pub(crate) peer: SocketAddr,
+}
+
+/// What has passed over a connection. The counters wrap.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Transfer {
+    pub(crate) bytes_in: u32,
+    pub(crate) segments_in: u32,
+    pub(crate) segments_out: u32,
+    /// The time since the last data in each direction, in ticks of a few milliseconds.
+    pub(crate) since_in: Duration,
+    pub(crate) since_out: Duration,
+    /// Whether data waits until the peer has room for it.
+    pub(crate) has_backlog: bool,
 }
 
 /// The sockets of one namespace.
@@ -118,6 +136,21 @@ impl Tcp {
         let open = ESTABLISHED | SYN_RECEIVED | CLOSE_WAIT;
         self.ask(open, WANT_INFO, note).tried(tried)?;
         Ok(busy)
+    }
+
+    /// The open connections of clients to these ports.
+    pub(crate) fn transfers(
+        &self,
+        ports: &BTreeSet<u16>,
+    ) -> Result<BTreeMap<Connection, Transfer>, KernelError> {
+        let mut all = BTreeMap::new();
+        let note = |socket: &[u8]| {
+            let incoming = connection(socket).filter(|it| ports.contains(&it.local.port()));
+            all.extend(incoming.zip(transfer(socket)));
+        };
+        self.ask(ESTABLISHED | CLOSE_WAIT, WANT_INFO, note)
+            .tried(tried)?;
+        Ok(all)
     }
 
     /// The connections with one of these local ends, each with whether data is under way on it or has just been.
@@ -214,6 +247,19 @@ fn destruction(socket: &[u8]) -> Option<Vec<u8>> {
     (request[0], request[1]) = (*socket.first()?, libc::IPPROTO_TCP as u8);
     request[ASKED_IDENTITY..].copy_from_slice(socket.get(IDENTITY)?);
     Some(message(DESTROY, ACKNOWLEDGE, &request, &Attributes::new()))
+}
+
+fn transfer(socket: &[u8]) -> Option<Transfer> {
+    let info = find(socket.get(SOCKET..)?, INFO)?;
+    let since = |at| u32_at(info, at).map(|millis| Duration::from_millis(millis.into()));
+    Some(Transfer {
+        bytes_in: u32_at(info, RECEIVED)?,
+        segments_in: u32_at(info, SEGMENTS_IN)?,
+        segments_out: u32_at(info, SEGMENTS_OUT)?,
+        since_in: since(SINCE_RECEIVED)?,
+        since_out: since(SINCE_SENT)?,
+        has_backlog: u32_at(info, UNSENT)? > 0,
+    })
 }
 
 fn carries_data(socket: &[u8]) -> bool {

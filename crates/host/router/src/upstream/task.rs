@@ -206,10 +206,12 @@ impl Task {
 
 /// Handles a task that has left the table. A task that is stopping finishes its requests, but one on a dead host never
 /// would. So the task is probed while it has requests, and its connections are ended if nothing answers.
-pub(crate) fn retire(worker: &Rc<Worker>, task: Rc<Task>) {
+///
+/// A task without routes drops those probes, and a router that drains may not know of that. Then only [`silence`] ends them.
+pub(crate) fn retire(worker: &Rc<Worker>, task: Rc<Task>, has_routes: bool) {
     task.is_retired.set(true);
     task.close_idle();
-    if task.in_flight.get() == 0 {
+    if task.in_flight.get() == 0 || !has_routes {
         return;
     }
     let worker = worker.clone();
@@ -225,6 +227,7 @@ pub(crate) fn retire(worker: &Rc<Worker>, task: Rc<Task>) {
                 && dial::dial(&worker, SocketAddr::new(task.address, port))
                     .await
                     .is_err_and(|it| dial::is_silence(&it))
+                && !worker.is_draining.get()
             {
                 task.is_dead.set(true);
                 for open in task

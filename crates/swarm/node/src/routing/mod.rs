@@ -72,6 +72,12 @@ struct Known {
     table: RouterTable,
 }
 
+impl Known {
+    fn is_leaving(&self) -> bool {
+        self.is_shutting_down || !self.is_member
+    }
+}
+
 impl Routing {
     /// Touches nothing on the host.
     pub fn new(data_root: &Path, exec_root: &Path) -> Routing {
@@ -114,6 +120,11 @@ impl Routing {
     /// Whether [`Routing::join`] was called after the last [`Routing::release`].
     pub(crate) fn has_joined(&self) -> bool {
         lock(&self.0.known).is_member
+    }
+
+    /// Whether this host is shutting down or has left the swarm.
+    pub(crate) fn is_leaving(&self) -> bool {
+        lock(&self.0.known).is_leaving()
     }
 
     /// Whether the leader has given this node a floating address, or has yet to take one back.

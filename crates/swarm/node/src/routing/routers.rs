@@ -18,6 +18,10 @@ impl Source for NodeSource {
         lock(&self.shared.known).table.is_wanted()
     }
 
+    fn is_leaving(&self) -> bool {
+        lock(&self.shared.known).is_leaving()
+    }
+
     fn changes(&self) -> Option<RouterUpdate> {
         lock(&self.shared.known).table.changes()
     }

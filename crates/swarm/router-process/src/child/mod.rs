@@ -173,6 +173,7 @@ impl Router {
                 // Each thread of the server takes part, so that the daemon gets no answer if one hangs.
                 let requests = isolation::plain::spawn_blocking(move || server.requests());
                 self.hello.requests = requests.await?;
+                self.hello.tunnels = self.server.tunnels();
                 self.hello.is_checked = self.server.is_checked();
                 Ok(encode(&self.hello))
             }

@@ -8,7 +8,7 @@ mod rules;
 mod starting;
 
 use crate::listeners::Listeners;
-use crate::protocol::{Program, SHORT_DRAIN};
+use crate::protocol::{Hello, Program, SHORT_DRAIN};
 use counters::Totals;
 use futures_util::future::{BoxFuture, FutureExt, join_all, select_all};
 use model::doctor::Problem;
@@ -26,6 +26,9 @@ use tokio::time::{Instant, sleep_until};
 pub const CHECK: &str = Problem::ROUTES;
 /// How long a replaced router may serve its open connections, such as websockets.
 const UPGRADE_DRAIN: Duration = Duration::from_secs(3600);
+/// How long a router that is no longer wanted may serve its running requests and streams. Those of a removed service end
+/// with its tasks, so this only has to exceed usual grace periods.
+const STREAM_DRAIN: Duration = Duration::from_secs(600);
 /// The most routers that run at once. Each upgrade within [`UPGRADE_DRAIN`] adds one.
 const MAX_PROCESSES: usize = 8;
 /// How often routers are asked whether they are alive. They must be polled, because a hang causes no event.
@@ -39,6 +42,8 @@ const SOCKET_SUFFIX: &str = ".sock";
 pub trait Source: Sync {
     /// Whether this node is to run a router; `None` until the leader has said so, and while [`Source::all`] is unknown.
     fn is_wanted(&self) -> Option<bool>;
+    /// Whether this host is shutting down or has left the swarm, so that its routers must exit soon.
+    fn is_leaving(&self) -> bool;
     /// Takes what has changed since the last call. The first update with items is complete.
     fn changes(&self) -> Option<RouterUpdate>;
     /// A complete update, if a router is wanted and everything is known.
@@ -139,7 +144,7 @@ impl Routers {
                 // A router that was just killed must exit first, because its exit decides the pause before the next start.
                 Some(true) if self.processes.iter().any(Process::has_just_failed) => {}
                 Some(true) => self.replace(source).await,
-                Some(false) => self.stop().await,
+                Some(false) => self.stop(source).await,
                 // No router can start before the leader has sent its items. The ports are closed meanwhile, because clients
                 // that are refused try another host.
                 None if !self.listens() => self.close_ports(),
@@ -301,9 +306,16 @@ impl Routers {
         }
     }
 
-    async fn stop(&mut self) {
+    /// A later call shortens the drain of a router that has only idle connections left.
+    async fn stop(&mut self, source: &dyn Source) {
+        let (is_leaving, absence_limit) = (source.is_leaving(), source.absence_limit());
         // The drain comes first, because a router would take the closed ports for a failure.
-        let drains = self.processes.iter_mut().map(|it| it.drain(SHORT_DRAIN));
+        let drains = self.processes.iter_mut().map(|it| async move {
+            let is_busy = |hello: Hello| hello.requests > 0 || hello.tunnels > 0;
+            let is_needed = !is_leaving && it.hello(absence_limit).await.is_some_and(is_busy);
+            it.drain(if is_needed { STREAM_DRAIN } else { SHORT_DRAIN })
+                .await;
+        });
         join_all(Vec::from_iter(drains)).await;
         self.close_ports();
         self.attempts = Attempts::default();
