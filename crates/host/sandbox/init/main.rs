@@ -3,6 +3,10 @@
 //!
 //! At startup, the main process already exists as a child and all signals are blocked. The arguments are only for
 //! process listings. The child's PID is passed in the path used to execute the init: `/proc/CHILD/../self/fd/3`.
+//!
+//! Without arguments, it is the reaper of an exec (`src/ending.rs`). That forwards no signal, and after SIGTERM it exits
+//! only when it has no child left.
+//!
 //! `build.rs` compiles this file separately, without libc or std, because it must run in every container.
 
 #![no_std]
@@ -28,6 +32,8 @@ mod call {
     pub const EXIT_GROUP: usize = 94;
 }
 
+const ECHILD: isize = 10;
+const SIGTERM: isize = 15;
 const SIGCHLD: isize = 17;
 const SIGTTIN: isize = 21;
 const SIGTTOU: isize = 22;
@@ -94,23 +100,34 @@ unsafe extern "C" fn main(stack: *const usize) -> ! {
             _ => number_in(*at.add(1) as *const c_char),
         }
     };
+    // SAFETY: the stack begins with `argc`.
+    let is_reaper = unsafe { *stack } == 1;
+    let name = match is_reaper {
+        true => c"starling-reaper",
+        false => c"docker-init",
+    };
     // SAFETY: the name is a C string.
     unsafe {
-        let name = c"docker-init".as_ptr() as usize;
-        system(call::PRCTL, [PR_SET_NAME, name, 0, 0]);
+        system(call::PRCTL, [PR_SET_NAME, name.as_ptr() as usize, 0, 0]);
     }
     if program <= 0 {
         exit(NO_PROGRAM);
     }
-    // The main process may have exited already, and a SIGCHLD sent before it was blocked is lost.
-    reap(program);
-    let all = u64::MAX;
+    let (all, mut code, mut awaits_all) = (u64::MAX, None, false);
     loop {
+        // The main process may have exited already, and a SIGCHLD sent before it was blocked is lost.
+        let has_children = reap(program, &mut code);
+        if let Some(code) = code
+            && !(awaits_all && has_children)
+        {
+            exit(code);
+        }
         let all = &raw const all as usize;
         // SAFETY: the set is valid and has 8 bytes. The siginfo and timeout pointers are null.
         let signal = unsafe { system(call::RT_SIGTIMEDWAIT, [all, 0, 0, 8]) };
         match signal {
-            SIGCHLD => reap(program),
+            _ if is_reaper => awaits_all |= signal == SIGTERM,
+            SIGCHLD => {}
             // These are for background processes that use the terminal, which the init never does.
             SIGTTIN | SIGTTOU => {}
             signal if signal > 0 => {
@@ -144,26 +161,23 @@ unsafe fn number_in(mut text: *const c_char) -> i32 {
     number
 }
 
-/// Reaps all exited children, since one signal may cover several. Exits if the main process is among them.
-fn reap(program: i32) {
-    let mut end = None;
+/// Reaps all exited children, since one signal may cover several. Sets `code` if the main process is among them, and
+/// returns whether a child is left.
+fn reap(program: i32, code: &mut Option<usize>) -> bool {
     loop {
         let mut status: i32 = 0;
         let to = &raw mut status as usize;
         // SAFETY: the pointer is valid for the call.
         let pid = unsafe { system(call::WAIT4, [usize::MAX, to, WNOHANG, 0]) };
         if pid <= 0 {
-            break;
+            return pid != -ECHILD;
         }
         if pid == program as isize {
-            end = Some(status);
+            *code = Some(match status & 0x7f {
+                0 => (status >> 8 & 0xff) as usize,
+                signal => 128 + signal as usize,
+            });
         }
-    }
-    if let Some(status) = end {
-        exit(match status & 0x7f {
-            0 => (status >> 8 & 0xff) as usize,
-            signal => 128 + signal as usize,
-        });
     }
 }
 

@@ -29,7 +29,11 @@ pub(crate) const OLDEST_PROTOCOL: u32 = 1;
 pub(crate) const NEWEST_PROTOCOL: u32 = 6;
 /// The level of exec features that the supervisor supports, or 0 if it reports none. Container specs need no level,
 /// because containers are only started under a supervisor that runs the daemon's own executable.
-pub(crate) const FEATURE_LEVEL: u32 = 1;
+pub(crate) const FEATURE_LEVEL: u32 = 2;
+/// The first level that has execs.
+pub(crate) const EXEC_LEVEL: u32 = 1;
+/// The first level (0.8.0) at which [`Request::KillExec`] hides the killed processes from the container's process 1.
+pub(crate) const REAPER_LEVEL: u32 = 2;
 /// The maximum frame size, 32 MiB, which keeps a broken peer from causing unbounded allocation. It fits a spec with
 /// about twenty secrets (500 KiB each) and configs (1000 KiB each) in base64, plus long arguments and environment
 /// (which the kernel limits to 2 MiB together by default).

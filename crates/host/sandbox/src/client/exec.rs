@@ -1,13 +1,17 @@
 //! Exec processes that run only as long as the caller waits for them, such as health checks.
 
+use std::sync::Once;
+
 use tokio::sync::oneshot;
 
 use super::error::{exec_error, unexpected};
 use super::link::{Link, lock};
 use super::{ClientError, ExecError, Supervisor};
-use crate::protocol::{FEATURE_LEVEL, Reply, Request};
+use crate::ending::Ending;
+use crate::protocol::{EXEC_LEVEL, REAPER_LEVEL, Reply, Request};
 use crate::spec::ExecSpec;
 use crate::state::ExecResult;
+use crate::sys;
 
 /// The error for an exec under an older supervisor, which would ignore the fields that it does not know.
 const TOO_OLD: &str = "this container was started by an earlier version of Starling, whose supervisor cannot run commands in it: \
@@ -29,12 +33,42 @@ struct End {
     link: Link,
     receiver: oneshot::Receiver<ExecResult>,
     result: Option<ExecResult>,
+    /// Present if the supervisor would kill the whole process group at once.
+    own_kill: Option<OwnKill>,
+}
+
+/// A process that this client kills by itself.
+#[derive(Debug)]
+struct OwnKill {
+    pid: i32,
+    start_time: u64,
+    begun: Once,
+}
+
+impl OwnKill {
+    /// Kills it in a thread, which outlives the handle. Returns false if the supervisor has to do it.
+    fn begin(&self) -> bool {
+        let (pid, start_time, mut has_begun) = (self.pid, self.start_time, true);
+        let kill = move || {
+            let mut ending = Ending::of(pid);
+            while sys::start_time(pid) == Some(start_time)
+                && let Some(pause) = ending.step()
+            {
+                std::thread::sleep(pause);
+            }
+        };
+        let thread = std::thread::Builder::new();
+        self.begun
+            .call_once(|| has_begun = thread.spawn(kill).is_ok());
+        has_begun
+    }
 }
 
 impl Drop for End {
     fn drop(&mut self) {
         if let Some(execs) = lock(&self.link.execs).as_mut()
             && execs.remove(&self.seq).is_some()
+            && !self.own_kill.as_ref().is_some_and(OwnKill::begin)
         {
             // The caller no longer waits for the process.
             self.link
@@ -55,9 +89,12 @@ impl ExecHandle {
         Ok(result)
     }
 
-    /// Kills the process and its process group. [`ExecHandle::wait`] then returns exit code 137 and the output so far.
-    /// Succeeds if the process has already exited.
+    /// Begins to kill the process and its descendants. [`ExecHandle::wait`] then returns the output so far. Succeeds if
+    /// the process has already exited.
     pub async fn kill(&self) -> Result<(), ClientError> {
+        if self.end.own_kill.as_ref().is_some_and(OwnKill::begin) {
+            return Ok(());
+        }
         let exec = self.end.seq;
         self.link.done(Request::KillExec { exec }).await
     }
@@ -89,7 +126,7 @@ impl Link {
         container_id: &str,
         spec: ExecSpec,
     ) -> Result<ExecHandle, ExecError> {
-        if self.hello.level < FEATURE_LEVEL {
+        if self.hello.level < EXEC_LEVEL {
             return Err(ExecError::InvalidSpec(TOO_OLD.into()));
         }
         let seq = self.next_seq();
@@ -98,11 +135,12 @@ impl Link {
             .as_mut()
             .ok_or(ExecError::Client(ClientError::Lost))?
             .insert(seq, sender);
-        let end = End {
+        let mut end = End {
             seq,
             link: self.clone(),
             receiver,
             result: None,
+            own_kill: None,
         };
         let request = Request::Exec {
             id: container_id.to_owned(),
@@ -116,6 +154,15 @@ impl Link {
             if let Some(execs) = lock(&self.execs).as_mut() {
                 execs.remove(&seq);
             }
+        }
+        if let Ok(Reply::ExecStarted { pid }) = reply
+            && self.hello.level < REAPER_LEVEL
+        {
+            end.own_kill = sys::start_time(pid).map(|start_time| OwnKill {
+                pid,
+                start_time,
+                begun: Once::new(),
+            });
         }
         match reply {
             Ok(Reply::ExecStarted { pid }) => Ok(ExecHandle {

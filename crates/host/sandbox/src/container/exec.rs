@@ -5,9 +5,10 @@ use std::os::fd::AsRawFd;
 
 use super::apparmor::AppArmor;
 use super::error::{Context, SetupError};
+use super::init::Init;
 use super::process::{self, ChildFds, ChildStreams, ForkMode, Program};
 use super::userns::Users;
-use super::{ContainerPlan, Host, RootId, capabilities, console, labels};
+use super::{ContainerPlan, FilterChoice, Host, RootId, capabilities, console, labels};
 use crate::cgroup;
 use crate::spec::ExecSpec;
 use crate::sys::check;
@@ -41,15 +42,28 @@ pub(crate) fn validate(exec: &ExecSpec) -> Result<(), String> {
 }
 
 /// The child's entry point. It was cloned into the v2 cgroup of the container's first process, and its extra
-/// descriptor refers to that process.
-pub(crate) fn run(host: &Host, plan: &ContainerPlan, exec: &ExecSpec, streams: &ChildStreams) -> ! {
-    process::run(streams, |child_fds| join(host, plan, exec, child_fds))
+/// descriptor refers to that process. A command that `may_be_killed` gets a [reaper](crate::ending).
+pub(crate) fn run(
+    host: &Host,
+    plan: &ContainerPlan,
+    exec: &ExecSpec,
+    may_be_killed: bool,
+    streams: &ChildStreams,
+) -> ! {
+    process::run(streams, |child_fds| {
+        // A custom profile may forbid the reaper's calls.
+        let has_reaper =
+            may_be_killed && !exec.tty && !matches!(plan.filter, FilterChoice::Custom(_));
+        let reaper = has_reaper.then(Init::prepare).and_then(Result::ok);
+        join(host, plan, exec, reaper, child_fds)
+    })
 }
 
 fn join(
     host: &Host,
     plan: &ContainerPlan,
     exec: &ExecSpec,
+    reaper: Option<Init>,
     child_fds: &mut ChildFds,
 ) -> Result<Infallible, SetupError> {
     let spec = &plan.spec;
@@ -100,6 +114,7 @@ fn join(
             sync_reader,
             sync_writer,
             terminal: exec.tty,
+            reaper,
         },
     };
     process::exec_command(host, plan, program, child_fds)

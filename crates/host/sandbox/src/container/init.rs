@@ -1,5 +1,6 @@
 //! PID 1 of a container with Docker's `--init`: a small static executable that `build.rs` compiles from `init/main.rs`
-//! and that is embedded here. It forwards signals, reaps orphans, and exits with the main process's status.
+//! and that is embedded here. It forwards signals, reaps orphans, and exits with the main process's status. It is
+//! also the [reaper](crate::ending) of an exec.
 
 use std::fs::File;
 use std::io::Write;
@@ -13,6 +14,7 @@ use super::error::{Context, SetupError};
 use super::process::unblock_signals;
 use super::program;
 use super::root::new_mount;
+use crate::ending::REAPER;
 use crate::sys::{self, Cloned, MountAttributes, check};
 
 const PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/docker-init"));
@@ -52,13 +54,49 @@ impl Init {
         };
         let mut all = vec![NAME.to_owned(), "--".to_owned()];
         all.extend_from_slice(args);
-        // The init reads the main process's PID from this path, because arguments would show in process listings.
-        let own = format!("/proc/{program}/../self/fd/{}", self.executable.as_raw_fd());
-        let Err(error) = program::exec(&own, &all, env);
-        // If the write fails, the child has already exited.
-        let _ = rustix::io::write(&self.sync_writer, b"x");
+        let error = self.exec(program, &all, env);
         let text = format!("cannot execute the container's init: {}", error.message);
         Err(SetupError::new(text))
+    }
+
+    /// Forks an exec's command and executes its reaper. Returns only in the process that is to run the command. If there
+    /// can be no reaper, that is this one, because a probe that fails for that reason would stop a healthy task.
+    pub(super) fn split_reaper(self) -> Result<(), SetupError> {
+        block_signals().context(|| "cannot block signals")?;
+        let own = rustix::process::getpid();
+        // Without it, process 1 inherits the orphans, as it does without a reaper.
+        let _ = rustix::process::set_child_subreaper(Some(own));
+        // SAFETY: this process is a copy of the supervisor, which has one thread.
+        match unsafe { sys::fork() } {
+            Ok(Cloned::Child) => {
+                drop(self.sync_writer);
+                let is_executed = matches!(rustix::io::read(&self.sync_reader, &mut [0]), Ok(0));
+                if !is_executed || rustix::process::getppid() != Some(own) {
+                    // SAFETY: exits without running the supervisor's destructors in this copy of it.
+                    unsafe { libc::_exit(0) };
+                }
+                // It stays in the reaper's session, by which the container's resolver knows a probe.
+                // SAFETY: takes no pointers.
+                unsafe { libc::setpgid(0, 0) };
+            }
+            Ok(Cloned::Parent(command)) => {
+                self.exec(command, &[REAPER.to_owned()], &[]);
+                // SAFETY: the status may be null.
+                unsafe { libc::waitpid(command, std::ptr::null_mut(), 0) };
+            }
+            Err(_) => {}
+        }
+        unblock_signals().context(|| "cannot unblock signals")
+    }
+
+    /// Executes the init as the parent of `child`. If that fails, it tells the child to exit.
+    fn exec(&self, child: i32, args: &[String], env: &[String]) -> SetupError {
+        // The init reads the child's PID from this path, because arguments would show in process listings.
+        let own = format!("/proc/{child}/../self/fd/{}", self.executable.as_raw_fd());
+        let Err(error) = program::exec(&own, args, env);
+        // If the write fails, the child has already exited.
+        let _ = rustix::io::write(&self.sync_writer, b"x");
+        error
     }
 
     /// Continues in the main process: creates its own process group, in the terminal's foreground if there is one.

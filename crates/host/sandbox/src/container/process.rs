@@ -75,6 +75,8 @@ pub(super) enum ForkMode {
         sync_writer: OwnedFd,
         /// Whether standard input is a terminal, which becomes the controlling terminal.
         terminal: bool,
+        /// If present, the new process becomes the [reaper](crate::ending), and its child executes the command.
+        reaper: Option<Init>,
     },
 }
 
@@ -236,11 +238,13 @@ pub(super) fn exec_command(
             sync_reader,
             sync_writer,
             terminal,
+            reaper,
         } => {
             fork_sibling(sync_reader, sync_writer, &mut child_fds.report)?;
             if terminal {
                 super::console::control()?;
             }
+            reaper.map_or(Ok(()), Init::split_reaper)?;
         }
         ForkMode::Init(init) => init.split(program.args, &env)?,
     }

@@ -1,6 +1,6 @@
 //! Starts exec processes in running containers and handles their exits.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::container::{Outcome, ReadAgain, Requester, Start, silent_failure};
 use super::launch::LaunchedExec;
@@ -8,6 +8,7 @@ use super::poller::Token;
 use super::server::{Answer, Server};
 use super::streams::Sink;
 use crate::container::exec;
+use crate::ending::Ending;
 use crate::protocol::{Refusal, RefusalKind, Reply, ServerFrame, Target};
 use crate::spec::{ExecSpec, MAX_EXEC_OUTPUT};
 use crate::state::{ExecResult, Status};
@@ -37,6 +38,8 @@ pub(super) struct Exec {
     pid: Option<i32>,
     /// Whether the process must be killed, even if it is created later.
     killed: bool,
+    /// How far the kill has come, and when its next step is due.
+    ending: Option<(Ending, Instant)>,
     /// Present until the command is executed.
     start: Option<Start>,
     /// The session ID. Without a session, the process is killed when its client disconnects.
@@ -44,23 +47,22 @@ pub(super) struct Exec {
 }
 
 impl Exec {
-    /// Kills the process and its process group, which includes its children by default. A process whose PID is not yet
-    /// known dies with its helper, or is killed once it is reported.
+    /// Begins to kill the process and its descendants. A process whose PID is not yet known dies with its helper, or is
+    /// killed once it is reported.
     fn kill(&mut self) {
         self.killed = true;
-        // SAFETY: takes no pointers. The processes are our children and have not been reaped, so their PIDs, and the
-        // group ID once the process has created its session, have not been reused.
-        unsafe {
-            match self.pid {
-                Some(pid) => {
-                    libc::kill(-pid, libc::SIGKILL);
-                    libc::kill(pid, libc::SIGKILL);
-                }
-                None => {
-                    libc::kill(self.helper, libc::SIGKILL);
-                }
+        match self.pid {
+            Some(_) if self.ending.is_some() => {}
+            Some(pid) => self.step(Ending::of(pid), Instant::now()),
+            None => {
+                // SAFETY: takes no pointers. The helper is our child and has not been reaped, so its PID is its own.
+                unsafe { libc::kill(self.helper, libc::SIGKILL) };
             }
         }
+    }
+
+    fn step(&mut self, mut ending: Ending, now: Instant) {
+        self.ending = ending.step().map(|pause| (ending, now + pause));
     }
 }
 
@@ -137,6 +139,7 @@ impl Server {
             helper: joined.helper,
             pid: None,
             killed: false,
+            ending: None,
             start: Some(Start::new(queued.requester, joined.report)),
             session: queued.session.as_ref().map(|session| session.id.clone()),
         };
@@ -306,6 +309,26 @@ impl Server {
             .filter(|exec| exec.requester == requester)
             .for_each(Exec::kill);
         Ok(Reply::Done)
+    }
+
+    /// Takes the steps of kills that are due, and returns the time until the next. Frozen processes reap nothing, so
+    /// their kills wait for the thaw.
+    pub(super) fn continue_kills(&mut self, now: Instant) -> Option<Duration> {
+        let is_frozen = |number: u64| {
+            let container = self.containers.get(&number);
+            self.is_held(number) || container.is_some_and(|it| it.state.frozen || it.is_fenced())
+        };
+        let execs = self.execs.iter();
+        let open = execs.filter(|(_, exec)| exec.ending.is_some() && !is_frozen(exec.number));
+        let open = Vec::from_iter(open.map(|(number, _)| *number));
+        let pauses = open.into_iter().filter_map(|number| {
+            let exec = self.execs.get_mut(&number)?;
+            if let Some((ending, _)) = exec.ending.take_if(|(_, at)| *at <= now) {
+                exec.step(ending, now);
+            }
+            Some(exec.ending.as_ref()?.1.saturating_duration_since(now))
+        });
+        pauses.min()
     }
 
     /// Kills the helpers of an exited container. They are outside its PID namespace, so they did not die with it.

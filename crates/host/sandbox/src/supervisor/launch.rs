@@ -141,14 +141,14 @@ impl Launcher {
         }
     }
 
-    /// Clones a process that joins the container whose first process is `first`, our child. With `one_output`, its standard
-    /// output and error are one pipe, which keeps their order.
+    /// Clones a process that joins the container whose first process is `first`, our child. One `without_session` gets a
+    /// reaper, and its standard output and error are one pipe, which keeps their order.
     pub(super) fn join(
         &self,
         plan: &ContainerPlan,
         first: i32,
         exec: &ExecSpec,
-        one_output: bool,
+        without_session: bool,
     ) -> io::Result<LaunchedExec> {
         let (report, child_report) = pipe()?;
         let directory = match plan.group.v2_path_of(&self.host.layout, first)? {
@@ -161,12 +161,12 @@ impl Launcher {
         if let Some(console) = streams.extra.replace(first) {
             streams.stdin = console;
         }
-        if one_output {
+        if without_session {
             (ends.stderr, streams.stderr) = (None, streams.stdout.try_clone()?);
         }
         // SAFETY: startup checked that there is one thread, and nothing here starts another.
         match unsafe { sys::clone3(0, directory.as_ref().map(AsFd::as_fd)) }? {
-            Cloned::Child => exec::run(&self.host, plan, exec, &streams),
+            Cloned::Child => exec::run(&self.host, plan, exec, without_session, &streams),
             Cloned::Parent(helper) => Ok(LaunchedExec {
                 helper,
                 ends,

@@ -156,6 +156,7 @@ impl Server {
                 // These two may end holds, for which execs wait.
                 self.check_holds(now),
                 self.check_absence(),
+                self.continue_kills(now),
                 (!self.queue.is_empty()).then(|| self.start_turns.wait(now)),
                 self.next_exec().map(|_| self.exec_turns.wait(now)),
                 self.idle_pause(),

@@ -7,6 +7,7 @@ mod exec;
 mod files;
 mod holds;
 mod isolation;
+mod kills;
 mod leases;
 mod left_behind;
 mod lifecycle;

@@ -19,7 +19,7 @@ fn upgraded(host: &Host) -> SupervisorConfig {
     config
 }
 
-fn is_running(pid: i32) -> bool {
+pub(crate) fn is_running(pid: i32) -> bool {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(") ")
         .is_some_and(|(_, rest)| !rest.starts_with('Z'))
@@ -116,7 +116,7 @@ async fn a_supervisor_crash_affects_only_its_own_containers() {
     host.supervisor.kill_all(&second.id).await.unwrap();
 }
 
-struct KillOnDrop(std::process::Child);
+pub(crate) struct KillOnDrop(std::process::Child);
 
 impl Drop for KillOnDrop {
     fn drop(&mut self) {
@@ -126,7 +126,7 @@ impl Drop for KillOnDrop {
     }
 }
 
-async fn released_supervisor(binary: &Path, exec_root: &Path) -> KillOnDrop {
+pub(crate) async fn released_supervisor(binary: &Path, exec_root: &Path) -> KillOnDrop {
     // Remove the previous supervisor's socket.
     std::fs::remove_file(exec_root.join("supervisor.sock")).unwrap();
     let child = std::process::Command::new(binary)
