@@ -281,14 +281,15 @@ impl World {
         }
     }
 
-    /// Lets the checks of the unhealthy containers that may be initializing their data succeed. Their hosts leave them
-    /// running, and a real engine keeps probing them, so they recover when the faults end.
+    /// Lets the checks of the unhealthy containers that may be initializing or recovering their data succeed. Their hosts
+    /// leave them running, and a real engine keeps probing them, so they recover when the faults end.
     pub(super) fn finish_initializing(&mut self, host: Id) {
         let mut recovered = Vec::new();
         for (task, container) in &mut self.hosts[host].containers {
-            let initializes = container.task.initializes && !container.was_seen_healthy;
+            let has_data = container.task.spec.written_data().next().is_some();
+            let is_spared = has_data && !container.was_seen_healthy;
             let is_unhealthy = matches!(container.health, Some(Health::Unhealthy(_)));
-            if initializes && is_unhealthy && container.is_running() {
+            if is_spared && is_unhealthy && container.is_running() {
                 container.health = Some(Health::Healthy);
                 (container.was_healthy, container.was_seen_healthy) = (true, true);
                 recovered.push(task.clone());

@@ -53,6 +53,7 @@ mod predictions;
 mod protect;
 mod protect_keys;
 mod public_files;
+mod recovering_data;
 mod recovery;
 mod registry_credentials;
 mod released;

@@ -5,7 +5,8 @@
 //! and ends as COMPLETE, FAILED, REJECTED or SHUTDOWN. STARTING lasts until the health check passes, if there is one,
 //! and until the task answers on its routes and listens where its predecessor did.
 //! A container that becomes unhealthy later is stopped, and its task fails. With the label
-//! `starling.unhealthy=unready` it keeps running instead, and its task is unready until the check passes again.
+//! `starling.unhealthy=unready` it keeps running instead, and its task is unready until the check passes again. A task
+//! with data that has not been healthy yet is [spared for a while](patience).
 //!
 //! Invariants
 //! - An older assignment is never applied after a newer one, also across restarts: the index is in the journal.
@@ -20,6 +21,7 @@ mod assign;
 mod entry;
 mod orphans;
 mod outbox;
+mod patience;
 #[cfg(test)]
 pub(crate) mod tests;
 mod types;
@@ -34,6 +36,7 @@ use model::assignment::HeldAssignments;
 use model::{TaskId, TaskStatus, Timestamp};
 use orphans::Orphans;
 use outbox::Outbox;
+use patience::Attempts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -54,6 +57,7 @@ pub struct Worker {
     /// Tasks that wait for a secret or a config.
     lacking: BTreeSet<TaskId>,
     orphans: Orphans,
+    attempts: Attempts,
     /// Whether the containers that existed at startup are known.
     found: bool,
     /// Whether a complete set has been applied since this process started.
@@ -67,7 +71,7 @@ pub struct Worker {
     ask_complete_at: Option<Timestamp>,
     /// Tasks affected by this step.
     touched: BTreeSet<TaskId>,
-    /// Tasks that wait for a retry.
+    /// Tasks that wait for a retry, or that their health check spares for now.
     waiting: BTreeSet<TaskId>,
     /// Tasks whose records must be deleted from the journal.
     deleted: Vec<TaskId>,
@@ -84,6 +88,7 @@ impl Worker {
             secrets_and_configs: SecretsAndConfigs::new(),
             lacking: BTreeSet::new(),
             orphans: Orphans::default(),
+            attempts: Attempts::default(),
             found: false,
             synced: false,
             awaits_first: false,
@@ -104,6 +109,7 @@ impl Worker {
                 }
             }
         }
+        worker.attempts = Attempts::restore(&mut worker.entries);
         worker
     }
 
@@ -174,6 +180,9 @@ impl Worker {
         let times = retries.chain([&mut self.ask_complete_at]);
         for at in times.flatten() {
             *at = *at - by;
+        }
+        for entry in self.entries.values_mut() {
+            entry.checked_at = entry.checked_at - by;
         }
         self.orphans.shift_deadlines(by);
         self.outbox.shift_deadlines(by);
@@ -262,7 +271,7 @@ impl Worker {
 
     fn take_touched(&mut self, now: Timestamp) -> BTreeSet<TaskId> {
         let mut touched = std::mem::take(&mut self.touched);
-        let due = |entry: &Entry| entry.retry_at.is_none_or(|at| at <= now);
+        let due = |entry: &Entry| entry.due().is_none_or(|at| at <= now);
         let entries = &self.entries;
         self.waiting.retain(|id| {
             let waits = entries.get(id).is_some_and(|entry| !due(entry));
@@ -282,6 +291,7 @@ impl Worker {
                 continue;
             };
             let next = entry.next(now, self.synced, &self.secrets_and_configs);
+            self.attempts.note(entry);
             if entry.lacks_secret_or_config {
                 self.lacking.insert(id.clone());
             } else {
@@ -296,9 +306,12 @@ impl Worker {
                     continue;
                 }
             }
-            if entry.retry_at.is_some() {
+            if entry.due().is_some() {
                 self.waiting.insert(id.clone());
             }
+        }
+        if !self.deleted.is_empty() {
+            self.attempts.trim(&self.entries);
         }
         if self.synced {
             actions.extend(self.orphans.take_down(now));
@@ -354,7 +367,7 @@ impl Worker {
 
     fn deadline(&self) -> Option<Timestamp> {
         let retry = self.waiting.iter().filter_map(|id| self.entries.get(id));
-        let retry = retry.filter_map(|entry| entry.retry_at).min();
+        let retry = retry.filter_map(Entry::due).min();
         let ask = self.ask_complete_at.filter(|_| self.session);
         [retry, self.orphans.deadline(), self.outbox.deadline(), ask]
             .into_iter()

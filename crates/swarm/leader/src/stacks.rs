@@ -4,6 +4,7 @@
 use crate::agenda::Agenda;
 use crate::requests::RequestContext;
 use crate::requests::stacks::{change, judge, undo};
+use crate::starts::watch;
 use crate::{Leader, Step, handover};
 use model::actor::{Grant, UserRole};
 use model::handover::Handover;
@@ -25,6 +26,10 @@ const ROUTERS_FOLLOW: Duration = Duration::from_secs(2);
 /// How long the new tasks of an atomic deploy must run if their service sets no `monitor`. Docker's 5 s end before the
 /// usual timeout of 10 s for a first connection.
 const ATOMIC_MONITOR: Duration = Duration::from_secs(15);
+
+/// How long after a task with data has become healthy the default deadline ends at the earliest, so that the services
+/// that have waited for it can start and be watched.
+const AFTER_RECOVERY: Duration = Duration::from_secs(120);
 
 /// When the stacks with open revisions or handovers are judged next.
 #[derive(Default)]
@@ -186,8 +191,8 @@ fn verdict(
             started.max_by_key(|it| it.meta.version)
         });
         let is_returned = open.cause == StackCause::Deploy && open.timeout.is_some();
-        if let Some(it) =
-            first_tasks(view, stack, open).find(|it| is_returned && it.awaits_checks())
+        if let Some(it) = first_tasks(view, stack, open)
+            .find(|it| is_returned && it.awaits_checks() && initializes(view, it))
         {
             message += &format!(
                 "; {} is stopped before it has been healthy: if it was creating its data, that may be incomplete",
@@ -219,7 +224,7 @@ fn verdict(
     {
         return failed(service, why);
     }
-    // Applications exit until their database answers, and a return would interrupt its initialization.
+    // Applications exit until their database answers, and a return would interrupt its initialization or recovery.
     let initialized = first_tasks(view, stack, open).filter_map(|it| match it.awaits_checks() {
         true => Some(Timestamp(i64::MAX)),
         false => it.running_at,
@@ -263,7 +268,19 @@ fn verdict(
     })
 }
 
-/// The first tasks of the revision that initialize data. A later one follows a failure, which may repeat for ever.
+/// When the revision is late. The default timeout stops no task that its health check still spares.
+fn deadline(view: &Store, stack: &Stack, open: &StackRevision) -> Option<Timestamp> {
+    let deadline = open.deadline()?;
+    let is_default = open.timeout == Some(stack::DEFAULT_TIMEOUT);
+    let tasks = first_tasks(view, stack, open).filter(|_| is_default);
+    let ends = tasks.filter_map(|it| match it.awaits_checks() {
+        true => Some(watch::spared_until(it)),
+        false => Some(it.running_at? + AFTER_RECOVERY),
+    });
+    ends.chain([deadline]).max()
+}
+
+/// The first tasks of the revision that initialize or recover data. A later one follows a failure, which may repeat for ever.
 fn first_tasks<'a>(
     view: &'a Store,
     stack: &'a Stack,
@@ -278,7 +295,7 @@ fn first_tasks<'a>(
         it.spec_version >= open.index
             && it.restarts.is_empty()
             && !it.is_out_of_reach()
-            && initializes(view, it)
+            && watch::has_data(it)
     })
 }
 
@@ -356,7 +373,7 @@ impl Leader {
             let Some(open) = stack.open() else {
                 continue;
             };
-            let deadline = open.deadline().map(|at| at.max(stacks.grace));
+            let deadline = deadline(view, stack, open).map(|at| at.max(stacks.grace));
             let changes = match verdict(now, view, stack, open, deadline) {
                 Verdict::Is(StackOutcome::Succeeded, _) if moved.is_some() => continue,
                 Verdict::Is(outcome, wake) if outcome == open.outcome => {

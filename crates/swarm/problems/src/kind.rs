@@ -108,8 +108,8 @@ kinds! {
         "the global service has a task";
     TaskCannotMove "task-cannot-move" "services" "A task must leave its node, and keeps running there because no successor can take over"
         "its successor has taken over, or the task may stay";
-    UpdateStuck "update-stuck" "services" "No node suits the new task of an update"
-        "the new task has a node";
+    UpdateStuck "update-stuck" "services" "The new task of an update finds no node, or keeps failing its health check"
+        "the new task has a node, and is healthy or has ended";
     UpdatePaused "update-paused" "services" "An update has failed, and waits for you"
         "the service is updated or rolled back";
     UpdateRolledBack "update-rolled-back" "services" "An update has failed, and was rolled back"

@@ -9,7 +9,12 @@ use model::service::{RevisionCause, UpdateState};
 use model::validate::has_costly_templates;
 use model::{DesiredState, Service, Task, TaskState, Timestamp};
 use std::sync::Arc;
+use std::time::Duration;
 use store::Store;
+
+/// How long the new task of an update may fail its checks before that is a problem. Usual checks allow less, but one
+/// with data is spared for minutes, and its predecessor may keep the replicas complete meanwhile.
+const CHECK_GRACE: Duration = Duration::from_secs(120);
 
 /// The problems of one service. This reads all its tasks.
 pub fn of_service(view: &Store, service: &Service, now: Timestamp) -> Vec<Problem> {
@@ -150,9 +155,10 @@ fn of_update(
             Some(Kind::UpdatePaused.warning(name, text, remedy))
         }
         UpdateState::Updating | UpdateState::RollbackStarted => {
-            let mut pending = tasks
-                .iter()
-                .filter(|it| it.is_wanted() && it.status.state == TaskState::Pending);
+            let mut pending = tasks.iter().filter(|it| {
+                (it.is_wanted() && it.status.state == TaskState::Pending)
+                    || (it.awaits_checks() && now.since(it.meta.created_at) > CHECK_GRACE)
+            });
             let task = pending.find(|it| !it.status.error.is_empty())?;
             let text = format!(
                 "the {what} of service {name} cannot continue ({})",

@@ -104,6 +104,7 @@ impl Worker {
             return id;
         }
         let mut entry = Entry::new(task, now);
+        entry.attempts = self.attempts.before(&entry.task);
         if let Some(container) = self.orphans.claim(&id) {
             entry.adopt(Some(container), now);
         } else if self.orphans.holds(&id) {

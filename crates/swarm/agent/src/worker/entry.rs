@@ -1,5 +1,6 @@
 //! One task on this node: its state, its container and the action in progress.
 
+use super::patience;
 use super::types::{
     Action, Checks, Existing, Exit, Failure, Health, Listeners, Outcome, SecretsAndConfigs,
     TaskRecord,
@@ -117,6 +118,14 @@ pub(super) struct Entry {
     pub(super) report_state: ReportState,
     /// The journal holds an older state.
     pub(super) unwritten: bool,
+    /// The earlier attempts of its slot that never became healthy.
+    pub(super) attempts: u32,
+    /// When this process first saw its container wait for the health check.
+    pub(super) checked_at: Timestamp,
+    /// The health check's verdict, while that does not stop the task yet.
+    spared: Option<String>,
+    /// Whether it has just stopped being spared.
+    pub(super) has_used_up_time: bool,
 }
 
 impl Entry {
@@ -136,6 +145,10 @@ impl Entry {
             retry_at: None,
             report_state: ReportState::Due,
             unwritten: true,
+            attempts: 0,
+            checked_at: Timestamp::default(),
+            spared: None,
+            has_used_up_time: false,
         }
     }
 
@@ -155,6 +168,10 @@ impl Entry {
             retry_at: None,
             report_state: ReportState::Due,
             unwritten: false,
+            attempts: 0,
+            checked_at: Timestamp::default(),
+            spared: None,
+            has_used_up_time: false,
         }
     }
 
@@ -239,6 +256,7 @@ impl Entry {
             }
             Some(Existing::Checked(container, health)) => {
                 self.container = Container::Running;
+                self.checked_at = now;
                 if self.status.unready {
                     // Only a check that passes makes it ready.
                     self.status.container = Some(container);
@@ -399,7 +417,7 @@ impl Entry {
             Outcome::Progress(what) if self.busy == Some(Busy::Prepare) => self.set_message(what),
             Outcome::Waits(why) if self.busy == Some(Busy::Start) => self.transient_error(why),
             Outcome::Started(container) => self.started(container, now),
-            Outcome::Checked(container) => self.checked(container),
+            Outcome::Checked(container) => self.checked(container, now),
             Outcome::Health(health) => self.health(health, now),
             Outcome::Listens(listeners) => self.listens(listeners),
             Outcome::Reached if self.awaits_reach() => {
@@ -448,7 +466,8 @@ impl Entry {
     }
 
     /// Records a started container that must still pass its health check.
-    fn checked(&mut self, container: ContainerStatus) {
+    fn checked(&mut self, container: ContainerStatus, now: Timestamp) {
+        self.checked_at = now;
         let awaited = self.finish(Busy::Start);
         if self.container == Container::Ended {
             return;
@@ -466,6 +485,7 @@ impl Entry {
             return;
         }
         let starting = self.status.state == TaskState::Starting;
+        self.spared = None;
         match health {
             Health::Starting(why) if starting && !why.is_empty() => self.transient_error(why),
             Health::Healthy if starting || self.status.unready => {
@@ -477,6 +497,15 @@ impl Entry {
                 if starting && self.task.initializes && self.reach == Reach::NotYet =>
             {
                 self.set_error(format!("{INITIALIZING}: {why}"));
+            }
+            Health::Unhealthy(why)
+                if starting && self.has_data() && self.reach == Reach::NotYet =>
+            {
+                let minutes = patience::after(self.attempts).as_secs() / 60;
+                self.set_error(format!(
+                    "not healthy yet, and left running for up to {minutes} minutes because it may be recovering its data: {why}"
+                ));
+                self.spared = Some(why);
             }
             Health::Unhealthy(why) => {
                 let why = match why.as_str() {
@@ -495,6 +524,26 @@ impl Entry {
             }
             Health::Starting(_) | Health::Healthy => {}
         }
+    }
+
+    /// Whether it can write to a volume or a bind mount.
+    pub(super) fn has_data(&self) -> bool {
+        let container = self.status.container.as_ref();
+        let details = container.and_then(|it| it.details.as_ref());
+        details.is_some_and(|it| it.has_writable_volume)
+            || self.task.spec.written_data().next().is_some()
+    }
+
+    /// When a failing health check stops it after all. There is no verdict before the end of a start period.
+    fn spared_until(&self) -> Option<Timestamp> {
+        let is_spared =
+            self.spared.is_some() && self.status.state == TaskState::Starting && !self.given_up();
+        is_spared.then(|| self.checked_at + patience::after(self.attempts))
+    }
+
+    /// When [`Entry::next`] may have another answer without an event.
+    pub(super) fn due(&self) -> Option<Timestamp> {
+        self.retry_at.or_else(|| self.spared_until())
     }
 
     /// Whether the container keeps running when it becomes unhealthy.
@@ -588,6 +637,12 @@ impl Entry {
             return Next::Wait;
         }
         self.retry_at = None;
+        let is_late = self.spared_until().is_some_and(|end| end <= now);
+        if let Some(why) = self.spared.take_if(|_| is_late) {
+            (self.unhealthy, self.has_used_up_time) = (true, true);
+            self.set_error(why.clone());
+            self.set_message(why);
+        }
         if self.given_up() && !self.status.state.is_terminal() {
             return self.give_up(now);
         }

@@ -8,9 +8,28 @@ use store::Store;
 /// How long a task has to run, beside its health check. Until then it may crash because it waits for another service.
 const START_LIMIT: Duration = Duration::from_secs(60);
 /// The longest wait, however patient a health check is.
-const LONGEST_LIMIT: Duration = Duration::from_secs(30 * 60);
+pub(crate) const LONGEST_LIMIT: Duration = Duration::from_secs(30 * 60);
 /// The rejections that end the wait sooner. One may be due to a port that was just being freed.
 const MAX_REJECTIONS: usize = 2;
+
+/// How long a node lets the first attempt of a task with data fail its health check (`agent::worker::patience`), and a
+/// minute for its stop.
+const SPARED_LIMIT: Duration = Duration::from_secs(11 * 60);
+
+/// Whether the task can write to a volume or a bind mount.
+pub(crate) fn has_data(task: &Task) -> bool {
+    let container = task.status.container.as_ref();
+    let details = container.and_then(|it| it.details.as_ref());
+    details.is_some_and(|it| it.has_writable_volume) || task.spec.written_data().next().is_some()
+}
+
+/// When a starting task with data has become healthy or failed at the latest, unless it initializes that data or is a
+/// later attempt. Its last report comes after its start, and few follow it.
+pub(crate) fn spared_until(task: &Task) -> Timestamp {
+    let check = task.spec.container.healthcheck.as_ref();
+    let start_period = check.map_or(Duration::ZERO, |it| it.start_period);
+    task.status.applied_at + start_period.max(SPARED_LIMIT)
+}
 
 /// How long the task may take to run.
 pub(crate) fn limit(task: &Task) -> Duration {

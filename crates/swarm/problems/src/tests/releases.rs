@@ -112,3 +112,25 @@ fn a_route_may_lack_a_task_until_its_first_deploy_ends() {
     );
     assert!(is_listed(&store));
 }
+
+#[test]
+fn a_task_that_its_health_check_spares_is_a_problem_also_beside_its_predecessor() {
+    let (mut store, service) = with_service(Mode::default());
+    let found = |store: &Store, after| ids(list(store, &Facts::default(), after));
+    assign(&mut store, &service, "new");
+    let mut status = TaskStatus::new(TaskState::Starting, Timestamp(0), "");
+    (status.container, status.error) = (Some(Default::default()), "not healthy yet".into());
+    let id = "new".into();
+    apply(&mut store, vec![Change::SetTaskStatus { id, status }]);
+    assert_eq!(found(&store, Duration::ZERO), "service-replicas/db");
+    assign(&mut store, &service, "old");
+    let updating = Change::SetUpdateStatus {
+        id: service.id.clone(),
+        if_spec_version: service.spec_version,
+        status: Some(update_status(UpdateState::Updating)),
+    };
+    let runs = set_task("old", TaskState::Running, "");
+    apply(&mut store, vec![runs, updating]);
+    assert_eq!(found(&store, Duration::ZERO), "");
+    assert_eq!(found(&store, GRACE), "update-stuck/db");
+}

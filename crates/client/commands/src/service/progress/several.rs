@@ -21,7 +21,7 @@ const MAX_FAILURES: usize = 5;
 const NO_NODE_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a service may report that its dependency has failed, since the leader may not have seen the fix yet.
 const STALE_PATIENCE: Duration = Duration::from_secs(2);
-/// How long a task may fail its health check beyond the time that the check allows. Only one that initializes its data
+/// How long a task may fail its health check beyond the time that the check allows. Only one with data
 /// is left running that long. It equals the default timeout of an atomic deploy.
 const UNHEALTHY_PATIENCE: Duration = Duration::from_secs(600);
 /// What to do about a service that exits with 0, and is always restarted.

@@ -4,6 +4,7 @@ use super::fixture::{Fixture, running, task};
 use crate::worker::{Existing, Exit, Health, Outcome};
 use model::TaskState::{Complete, Failed, Running, Shutdown, Starting};
 use model::assignment::{AssignmentChange, digest};
+use model::task::{ContainerDetails, ContainerStatus};
 use std::time::Duration;
 
 const UNHEALTHY: &str =
@@ -112,6 +113,83 @@ fn a_task_that_initializes_its_data_is_stopped_only_after_it_has_been_healthy() 
     set_health(&mut fixture, Health::Healthy);
     assert_eq!(fixture.status("a").0, Running);
     assert!(set_health(&mut fixture, unhealthy()).contains("stop a"));
+}
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// A container whose image declares a volume.
+fn with_volume(id: &str) -> ContainerStatus {
+    let details = ContainerDetails {
+        has_writable_volume: true,
+        ..ContainerDetails::default()
+    };
+    ContainerStatus {
+        details: Some(details),
+        ..running(id)
+    }
+}
+
+/// Starts a task with a volume, which is unhealthy after a minute.
+fn recovering(fixture: &mut Fixture, index: u64, id: &str) {
+    fixture.incremental(index, &format!("+{id}"));
+    fixture.apply_outcome(id, Outcome::Prepared);
+    fixture.apply_outcome(id, Outcome::Checked(with_volume(id)));
+    fixture.wait(MINUTE);
+    let said = fixture.apply_outcome(id, Outcome::Health(unhealthy()));
+    assert!(!said.contains("stop"), "{said}");
+    fixture.acknowledge_all();
+}
+
+/// The minutes from now until the task is stopped.
+fn minutes_until_stop(fixture: &mut Fixture, id: &str) -> Option<u32> {
+    let minutes = (1..100).find(|_| fixture.wait(MINUTE).contains(&format!("stop {id}")))?;
+    fixture.apply_outcome(id, Outcome::Stopped);
+    assert_eq!(fixture.status(id).2, UNHEALTHY);
+    Some(minutes)
+}
+
+#[test]
+fn a_task_with_a_volume_is_spared_for_twice_as_long_at_each_attempt() {
+    let mut fixture = Fixture::new();
+    fixture.complete(1, "");
+    recovering(&mut fixture, 2, "a");
+    assert!(fixture.wait(Duration::ZERO).ends_with("wake +540000ms"));
+    let (state, _, error) = fixture.status("a");
+    assert_eq!(state, Starting);
+    let told = "10 minutes because it may be recovering its data: health check 3/3 failed: no";
+    assert!(error.ends_with(told), "{error}");
+    assert_eq!(minutes_until_stop(&mut fixture, "a"), Some(9));
+    recovering(&mut fixture, 3, "b");
+    // The count needs no history.
+    fixture.incremental(4, "-a");
+    fixture.apply_outcome("a", Outcome::Removed);
+    assert_eq!(minutes_until_stop(&mut fixture, "b"), Some(19));
+    recovering(&mut fixture, 5, "c");
+    assert_eq!(minutes_until_stop(&mut fixture, "c"), Some(39));
+
+    recovering(&mut fixture, 6, "d");
+    fixture.apply_outcome("d", Outcome::Health(Health::Healthy));
+    assert_eq!(minutes_until_stop(&mut fixture, "d"), None);
+    let said = fixture.apply_outcome("d", Outcome::Health(unhealthy()));
+    assert!(said.contains("stop d"), "{said}");
+    fixture.apply_outcome("d", Outcome::Stopped);
+    recovering(&mut fixture, 7, "e");
+    assert_eq!(minutes_until_stop(&mut fixture, "e"), Some(9));
+}
+
+#[test]
+fn a_restart_of_the_daemon_does_not_shorten_a_recovery() {
+    let mut fixture = Fixture::new();
+    fixture.complete(1, "");
+    recovering(&mut fixture, 2, "a");
+    minutes_until_stop(&mut fixture, "a");
+    recovering(&mut fixture, 3, "b");
+    let mut fixture = fixture.crash();
+    fixture.found(vec![(
+        "b",
+        Existing::Checked(with_volume("b"), unhealthy()),
+    )]);
+    assert_eq!(minutes_until_stop(&mut fixture, "b"), Some(20));
 }
 
 #[test]

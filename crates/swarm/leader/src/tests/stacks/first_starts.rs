@@ -68,3 +68,33 @@ fn a_service_that_keeps_exiting_with_zero_fails_before_the_deadline() {
         "{failure:?}"
     );
 }
+
+/// A deploy with the default timeout, whose database is slow with the data that it already has.
+fn recovering() -> Harness {
+    let mut h = start_current();
+    let db = |image| mounting(app("db", image), "data");
+    deploy(&mut h, &[db("v1")], &[]);
+    h.advance(LONG);
+    h.agents.get_mut("a").unwrap().slow_image = Some("slow");
+    let timeout = model::stack::DEFAULT_TIMEOUT;
+    h.execute(deployment(&h, &[db("slow")], &[], Some(timeout)))
+        .unwrap();
+    h.advance(timeout + LONG);
+    assert!(history(&h).ends_with("deploy running"), "{}", history(&h));
+    h
+}
+
+#[test]
+fn the_default_deadline_waits_for_a_recovery() {
+    let mut h = recovering();
+    h.agents.get_mut("a").unwrap().slow_image = None;
+    h.advance(LONG);
+    assert_eq!(history(&h).matches("succeeded").count(), 2);
+}
+
+#[test]
+fn the_default_deadline_ends_if_a_recovery_does_not() {
+    let mut h = recovering();
+    h.advance(LONG * 2);
+    assert!(failure(&h).message.contains("deadline"));
+}

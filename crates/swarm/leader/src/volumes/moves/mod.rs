@@ -322,6 +322,17 @@ impl Group<'_> {
         let failed = tasks
             .iter()
             .find_map(|task| Some((task, watch::failure(view, task, (since, limit), now)?)));
+        // A task that its health check spares fails only later, and the move must then still be undone.
+        let spared = tasks.iter().filter(|task| {
+            task.awaits_checks()
+                && watch::has_data(task)
+                && !task.status.error.is_empty()
+                && !task.is_out_of_reach()
+        });
+        let spared = spared
+            .map(|task| watch::spared_until(task).since(since))
+            .max();
+        let limit = limit.max(spared.unwrap_or_default().min(watch::LONGEST_LIMIT));
         match (failed, tasks.first()) {
             (Some((task, error)), _) => {
                 match undo::begin(view, self.claims[0], task, &error, now, ids) {
