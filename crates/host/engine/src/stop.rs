@@ -86,10 +86,41 @@ impl Engine {
         })
     }
 
+    /// Like [`Engine::stop`], but SIGKILL follows when `grace` ends. That is first polled after the stop signal.
+    ///
+    /// # Errors
+    /// As [`Engine::stop`].
+    pub fn stop_until<'a>(
+        &'a self,
+        reference: &'a str,
+        grace: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'a, Result<(), StopError>> {
+        Box::pin(async move {
+            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            run_to_completion(async move {
+                engine.keep_stopped(&container).await;
+                let options = StopOptions::default();
+                engine
+                    .stop_run_until(&container, options, Some(grace))
+                    .await
+            })
+            .await
+        })
+    }
+
     pub(crate) async fn stop_run(
         &self,
         container: &Arc<Container>,
         options: StopOptions,
+    ) -> Result<(), StopError> {
+        self.stop_run_until(container, options, None).await
+    }
+
+    async fn stop_run_until(
+        &self,
+        container: &Arc<Container>,
+        options: StopOptions,
+        until: Option<BoxFuture<'static, ()>>,
     ) -> Result<(), StopError> {
         let grace = options.timeout.or(container.record().config.stop_timeout);
         let grace = grace.unwrap_or(crate::DEFAULT_STOP_TIMEOUT);
@@ -107,7 +138,13 @@ impl Engine {
         }
         container.pending().stop = true;
         drop(busy);
-        if tokio::time::timeout(grace, &mut ended).await.is_ok() {
+        let until = until.unwrap_or_else(|| Box::pin(tokio::time::sleep(grace)));
+        let has_ended = tokio::select! {
+            biased;
+            _ = &mut ended => true,
+            () = until => false,
+        };
+        if has_ended {
             settled(container).await;
             return Ok(());
         }

@@ -9,6 +9,7 @@
 //! A client that does not read slows down only the process that it is attached to, never the supervisor. Its stream has
 //! its own socket. Only an empty chunk closes the process's input, so the input stays open if the daemon dies.
 
+pub mod activity;
 mod base64_bytes;
 mod cgroup;
 pub mod client;

@@ -19,6 +19,7 @@ mod protected;
 mod secrets_and_configs;
 mod stack_volumes;
 mod stamps;
+mod stopping;
 mod tasks;
 mod template;
 

@@ -34,6 +34,8 @@ pub struct Tasks {
     locks: Arc<Locks>,
     pulls: Arc<Pulls>,
     kept_logs: KeptLogs,
+    /// See [`Tasks::hurry`].
+    has_hurry: watch::Sender<bool>,
 }
 
 fn failure(permanent: bool, error: &dyn std::error::Error) -> ExecError {
@@ -110,6 +112,7 @@ impl Tasks {
             index: watch::Sender::new(index),
             locks: Arc::default(),
             pulls: Arc::default(),
+            has_hurry: watch::Sender::new(false),
         }
     }
 
@@ -258,11 +261,17 @@ impl Tasks {
             let Some(view) = self.find(task) else {
                 return Ok(());
             };
-            match self.engine.stop(&view.record.id, None).await {
+            match crate::stopping::stop(&self.engine, &view, self.has_hurry.subscribe()).await {
                 Ok(()) | Err(StopError::Find(_)) => Ok(()),
                 Err(error) => Err(failure(false, &error)),
             }
         })
+    }
+
+    /// Gives no task more than its plain grace period, until [`Tasks::remove_all`] has ended. The leader replaces the
+    /// tasks of a node that leaves or shuts down after that time.
+    pub fn hurry(&self) {
+        self.has_hurry.send_replace(true);
     }
 
     /// Removes a task's container with its root filesystem, and keeps the end of its log. Succeeds if the container is missing.
@@ -360,6 +369,7 @@ impl Tasks {
     /// has stopped. Failures are logged.
     pub fn remove_all(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            self.hurry();
             self.locks.settle().await;
             let removals = self.containers().into_iter().map(|found| async move {
                 let task = found.task;
@@ -374,6 +384,7 @@ impl Tasks {
             });
             futures_util::future::join_all(removals).await;
             self.kept_logs.clear().await;
+            self.has_hurry.send_replace(false);
         })
     }
 }

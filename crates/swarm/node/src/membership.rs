@@ -140,6 +140,7 @@ impl Running {
 async fn announce_shutdown(parts: &Parts, running: Option<&Running>) {
     let agent = running.map(|running| &running.agent);
     if parts.host_ends.load(Ordering::Acquire) {
+        parts.tasks.hurry();
         let tell = async {
             if let Some(agent) = agent {
                 agent.leave(Leave::Host).await;
@@ -166,6 +167,7 @@ async fn announce_shutdown(parts: &Parts, running: Option<&Running>) {
 async fn hand_over(parts: &Parts, running: &Running) {
     let agent = &running.agent;
     let mut status = agent.status();
+    parts.tasks.hurry();
     agent.leave(Leave::Host).await;
     let runs = |found: &TaskContainer| found.container.state.phase == Phase::Running;
     let ended = async {

@@ -3,6 +3,7 @@
 mod pulls;
 mod secrets;
 mod stack_volumes;
+mod stopping;
 #[allow(dead_code, reason = "the engine's own tests use the rest")]
 #[path = "../../../../host/engine/tests/engine/support.rs"]
 mod support;

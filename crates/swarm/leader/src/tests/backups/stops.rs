@@ -1,7 +1,7 @@
 //! Backups with `mode=stop`: the tasks stop for the snapshot, and always start again.
 
 use super::*;
-use crate::volumes::moves::PAUSE_LIMIT;
+use crate::volumes::moves::{PAUSE_LIMIT, SAVING_LIMIT};
 use model::Availability;
 use model::task::{RestartCondition, RestartPolicy};
 
@@ -75,7 +75,8 @@ fn a_task_that_does_not_stop_fails_the_run_whatever_the_node_reports() {
         *state = TaskState::Shutdown;
     }
     h.tell_backup("data", at(Phase::Stopping, 0));
-    h.advance(PAUSE_LIMIT - SECOND);
+    h.advance(PAUSE_LIMIT + SAVING_LIMIT - SECOND);
+    assert!(h.store.claim("data").unwrap().is_paused());
     assert!(!h.tell_backup("data", at(Phase::Stopping, 1)));
     h.advance(SECOND * 20);
     assert!(h.backup_error("logs").ends_with("did not stop"));

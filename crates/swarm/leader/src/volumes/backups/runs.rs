@@ -4,7 +4,7 @@ use super::places::Places;
 use super::policies::Writers;
 use super::starts::is_requested;
 use super::{Decided, active_destination};
-use crate::volumes::moves::{PAUSE_LIMIT, must_keep_running};
+use crate::volumes::moves::{PAUSE_LIMIT, must_keep_running, stop_limit};
 use model::volume::backup::{Phase, Progress, Run, RunError, VolumeBackupChange};
 use model::{BackupRunId, Claim, DesiredState, NodeState, Task, Timestamp};
 use std::cell::LazyCell;
@@ -141,14 +141,13 @@ pub(super) fn advance(view: &Store, claims: &[&Claim], now: Timestamp, decided: 
                 (end, format!("node {host} is down"))
             }
             Some(_) if is_stopping => {
-                let grace = |task: &Task| task.spec.container.stop_grace_period.unwrap_or_default();
-                let Some(task) = tasks().max_by_key(|task| grace(task)) else {
+                let Some(task) = tasks().max_by_key(|task| stop_limit(task)) else {
                     let changes = claims.iter().map(|it| enter(id, it, Phase::Snapshot));
                     decided.proposals.push(changes.collect());
                     continue;
                 };
                 let error = format!("task {} did not stop", task.name());
-                (since + PAUSE_LIMIT + grace(task), error)
+                (since + PAUSE_LIMIT + stop_limit(task), error)
             }
             Some(_) => {
                 let limit = match claims.iter().any(|it| it.is_paused()) {

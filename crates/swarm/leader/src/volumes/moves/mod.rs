@@ -31,6 +31,17 @@ pub const PAUSE_LIMIT: Duration = Duration::from_secs(60);
 /// How long the first pass may go without progress. It includes the pull of an image, and nodes notice stalls earlier.
 const COPY_LIMIT: Duration = Duration::from_secs(30 * 60);
 
+/// How long a node lets a task without a grace period save its data (`executor::stopping`).
+pub(crate) const SAVING_LIMIT: Duration = Duration::from_secs(5 * 60);
+
+/// How long a task whose volume is paused may take to stop, beyond [`PAUSE_LIMIT`].
+pub(crate) fn stop_limit(task: &Task) -> Duration {
+    match task.spec.container.stop_grace_period {
+        None if watch::has_data(task) => SAVING_LIMIT,
+        written => written.unwrap_or_default(),
+    }
+}
+
 /// The `when` of [`must_keep_running`] for a move: its tasks restart on the source only if it fails.
 pub(crate) const IF_FAILED: &str = "if the move failed";
 
@@ -254,7 +265,7 @@ impl Group<'_> {
             Phase::Copying if is_copied => if_fit(Phase::Stopping),
             Phase::Copying => stalled(COPY_LIMIT),
             Phase::Stopping => {
-                let grace = |task: &Task| task.spec.container.stop_grace_period.unwrap_or_default();
+                let grace = stop_limit;
                 match running().max_by_key(|task| grace(task)) {
                     None => enter(Phase::Finishing),
                     Some(task) => {
