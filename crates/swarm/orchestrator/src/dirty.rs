@@ -35,6 +35,7 @@ pub fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
         let waiting = view.tasks_on_node(&node.id).filter(|t| t.is_wanted());
         services.extend(waiting.map(|t| t.service.clone()));
     }
+    services.extend(crate::stack_order::concerned(view, &services));
     // Add held services that wait for one of these, or for a service with dependencies of its own: further down the
     // chain, a job may have ended or a cycle may have appeared or disappeared.
     let concerned = view.held_services().filter(|held| {

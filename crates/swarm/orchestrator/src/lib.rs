@@ -33,6 +33,7 @@ mod restart;
 mod schedule;
 mod silence;
 mod slot;
+mod stack_order;
 mod stop_delay;
 mod suits;
 mod updater;
@@ -47,6 +48,7 @@ pub use replace::order::exclusive_mounts;
 pub use replace::trial::{has_open_trial, is_too_young};
 pub use restart::{backs_off, waiting_reason};
 pub use silence::silence_reason;
+pub use stack_order::{START_WAIT, STOP_WAIT, is_ordered, stack_order_reason};
 pub use stop_delay::stop_delay_reason;
 
 use drain::Moves;
@@ -178,6 +180,7 @@ pub fn reconcile_services(
                     &mut moves,
                     &mut capacity,
                 );
+                stack_order::order_stops(&mut plan);
                 match service.spec.mode {
                     Mode::Replicated { .. } => replicated::reconcile(ctx, &mut plan),
                     Mode::Global => global::reconcile(ctx, &mut plan),

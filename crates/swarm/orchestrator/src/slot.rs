@@ -214,6 +214,7 @@ pub(crate) fn start_replacements(ctx: &mut Context<'_>, plan: &mut ServicePlan<'
     if let Some(at) = turns.into_iter().min() {
         plan.wake_at(at);
     }
+    crate::stack_order::delay_starts(plan, &mut ready);
     let active_state = plan.active_state();
     for (slot, index) in ready {
         plan.set_desired(&slot, index, active_state);

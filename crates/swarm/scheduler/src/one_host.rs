@@ -131,11 +131,18 @@ impl<'a> OneHost<'a> {
         Vec::from_iter(all.into_iter().filter_map(|(_, claims)| best(claims)))
     }
 
-    /// The stack's host, and then its standbys.
+    /// The host to which the stack moves, once that move has stopped its tasks.
+    fn receiver(&self) -> Option<&NodeId> {
+        let moving = self.anchor.as_ref()?.moved.as_ref()?;
+        (moving.is_under_way() && moving.stopped_at.is_some()).then_some(&moving.receiver)
+    }
+
+    /// The host that is about to get the stack, the stack's host, and then its standbys.
     fn nodes_with_volumes(&self) -> impl Iterator<Item = &NodeId> {
         self.anchor.iter().flat_map(|claim| {
             let members = claim.standbys.iter().flat_map(|it| &it.members);
-            std::iter::once(&claim.node).chain(members.map(|it| &it.node))
+            let hosts = self.receiver().into_iter().chain([&claim.node]);
+            hosts.chain(members.map(|it| &it.node))
         })
     }
 
@@ -251,6 +258,7 @@ impl<'a> OneHost<'a> {
     /// The stack's host, if that is decided and takes tasks.
     pub fn host(&self) -> Option<&'a Node> {
         let id = match &self.anchor {
+            Some(_) if self.receiver().is_some() => return None,
             Some(claim) => &claim.node,
             None => self.target.as_ref().filter(|_| self.holders.is_empty())?,
         };

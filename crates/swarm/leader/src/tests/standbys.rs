@@ -11,6 +11,7 @@ mod outages;
 mod patience;
 mod reboots;
 mod remedies;
+mod stack_order;
 mod starts;
 mod sync_volumes;
 mod takeovers;

@@ -136,7 +136,8 @@ fn found_task(
         let is_away = |it: &NodeStatus| it.away != Away::No && it.state != NodeState::Down;
         let away = node.filter(|n| is_away(&n.status) && !task.status.state.is_terminal());
         let away = away.map(|node| format!("on its node {}", node.status.message));
-        away.or_else(|| orchestrator::waiting_reason(task, now))
+        away.or_else(|| orchestrator::stack_order_reason(view, task, now))
+            .or_else(|| orchestrator::waiting_reason(task, now))
             .or_else(|| orchestrator::stop_delay_reason(service?, task, now))
     });
     let task = match orchestrator::silence_reason(view, &task, now).or(waits) {

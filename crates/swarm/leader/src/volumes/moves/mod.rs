@@ -42,6 +42,11 @@ pub(crate) fn stop_limit(task: &Task) -> Duration {
     }
 }
 
+fn is_ordered(view: &Store, task: &Task) -> bool {
+    let service = view.service(&task.service);
+    service.is_some_and(|it| orchestrator::is_ordered(view, it))
+}
+
 /// The `when` of [`must_keep_running`] for a move: its tasks restart on the source only if it fails.
 pub(crate) const IF_FAILED: &str = "if the move failed";
 
@@ -265,7 +270,10 @@ impl Group<'_> {
             Phase::Copying if is_copied => if_fit(Phase::Stopping),
             Phase::Copying => stalled(COPY_LIMIT),
             Phase::Stopping => {
-                let grace = stop_limit;
+                let grace = |task: &Task| match is_ordered(view, task) {
+                    true => stop_limit(task).saturating_add(orchestrator::STOP_WAIT),
+                    false => stop_limit(task),
+                };
                 match running().max_by_key(|task| grace(task)) {
                     None => enter(Phase::Finishing),
                     Some(task) => {
@@ -329,6 +337,13 @@ impl Group<'_> {
             .map(|task| watch::limit(task))
             .max()
             .unwrap_or_default();
+        // In a protected stack, a task's time begins when those that it needs are healthy.
+        let ordered = tasks.iter().filter(|task| is_ordered(view, task));
+        let waited = ordered.filter_map(|task| task.running_at).max();
+        let limit = limit
+            + waited.map_or(Duration::ZERO, |at| {
+                at.since(since).min(orchestrator::START_WAIT)
+            });
         tasks.retain(|task| watch::is_awaited(task));
         let failed = tasks
             .iter()
