@@ -17,7 +17,7 @@ say "a machine with Linux $release"
 for program in busybox ip bridge nft; do add_program "$work/root" "$program"; done
 cp "$tests" "$work/root/bin/tests"
 add_modules "$work/root" bridge veth vxlan tun wireguard sctp tcp_diag nf_conntrack_netlink nft_ct nft_nat nft_chain_nat nft_masq \
-    nft_numgen nft_fib_inet nft_reject_inet
+    nft_numgen nft_fib_inet nft_reject_inet nft_queue nfnetlink_queue
 cat >"$work/root/init" <<GUEST
 #!/bin/busybox sh
 /bin/busybox mkdir -p /proc /sys /dev /tmp /run

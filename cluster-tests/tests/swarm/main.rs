@@ -22,6 +22,7 @@ mod faults;
 mod file_life;
 mod five_managers;
 mod full_hosts;
+mod gaps;
 mod healing;
 mod https;
 mod images_in_a_cluster;

@@ -62,6 +62,8 @@ fn fact(rng: &mut Rng, network: &NetworkId) -> Fact {
         addresses: Vec::new(),
         ports: Vec::new(),
         routed_ports: Vec::new(),
+        expects_task: false,
+        task_ports: Vec::new(),
     }))
 }
 

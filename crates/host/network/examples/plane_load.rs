@@ -226,6 +226,8 @@ fn service(number: u32) -> Fact {
         addresses: vec![address(1, number)],
         ports: Vec::new(),
         routed_ports: Vec::new(),
+        expects_task: false,
+        task_ports: Vec::new(),
     }))
 }
 

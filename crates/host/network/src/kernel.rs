@@ -13,6 +13,7 @@ mod mac;
 mod namespace;
 mod neighbour;
 mod packet;
+mod packet_queue;
 mod probe;
 mod reserve;
 mod return_route;
@@ -32,6 +33,7 @@ pub(crate) use mac::Mac;
 pub(crate) use namespace::Namespace;
 pub(crate) use neighbour::{Forwarding, Neighbour};
 pub(crate) use packet::{FrameFilter, PacketSocket};
+pub(crate) use packet_queue::{PacketQueue, Syn};
 pub(crate) use probe::{checksum, probe};
 #[cfg(test)]
 pub(crate) use reserve::sctp;

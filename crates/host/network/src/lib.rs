@@ -22,6 +22,8 @@
 //! Tasks see their clients' addresses. A host that forwards a connection to a task on another host rewrites only the
 //! destination. The container remembers which host endpoint the connection came from, and replies through that host.
 //!
+//! While a service waits for a successor, the kernel keeps the first packets of TCP connections to it (`queue`).
+//!
 //! The host is not on any overlay network. Overlay bridges and the ports of Starling's bridges are in one device group.
 //! The host's nftables table lets no traffic from that group into the host's own stack.
 //!
@@ -42,6 +44,7 @@ mod names;
 mod netlink;
 pub mod nft;
 mod plane;
+mod queue;
 mod router_rules;
 mod secure;
 mod shards;

@@ -89,6 +89,7 @@ fn update(bundle: Vec<u8>, routes: &str) -> Result<RouterUpdate, Box<dyn Error>>
         update.backends.push(Backends {
             service: name.as_str().into(),
             tasks: tasks.collect::<Result<_, _>>()?,
+            expects_task: false,
         });
         let service = RoutedService {
             stack: String::new(),

@@ -13,14 +13,20 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What one update changes for each thread. In the lists, `None` removes a service or the users of a secret, and an empty
-/// list of tasks removes all of a service's tasks.
+/// The ready tasks of a service. The default removes all that is known of them.
+#[derive(Default, PartialEq)]
+pub(crate) struct Ready {
+    pub(crate) tasks: Vec<(TaskId, IpAddr)>,
+    pub(crate) expects_task: bool,
+}
+
+/// What one update changes for each thread. In the lists, `None` removes a service or the users of a secret.
 #[derive(Default)]
 pub(crate) struct Changes {
     pub(crate) settings: Option<Arc<RouterSettings>>,
     pub(crate) egress: Egress,
     pub(crate) services: Vec<(ServiceId, Option<Arc<RoutedService>>)>,
-    pub(crate) tasks: BTreeMap<ServiceId, Vec<(TaskId, IpAddr)>>,
+    pub(crate) tasks: BTreeMap<ServiceId, Ready>,
     pub(crate) users: Vec<(SecretOrConfigId, Option<Arc<Users>>)>,
 }
 
@@ -63,9 +69,11 @@ impl Catalog {
             routing.removed.into_iter().map(|key| (key, None)).collect();
         if routing.complete {
             wanted.extend(self.items.keys().map(|key| (key.clone(), None)));
-            changes
-                .tasks
-                .extend(self.with_tasks.iter().map(|id| (id.clone(), Vec::new())));
+            changes.tasks.extend(
+                self.with_tasks
+                    .iter()
+                    .map(|id| (id.clone(), Ready::default())),
+            );
         }
         wanted.extend(routing.put.into_iter().map(|item| (item.key(), Some(item))));
         wanted.retain(|key, item| self.items.get(key) != item.as_ref());
@@ -88,11 +96,18 @@ impl Catalog {
         edits.into_iter().for_each(|edit| edit(&mut keys));
         drop(keys);
 
-        changes
-            .tasks
-            .extend(backends.into_iter().map(|it| (it.service, it.tasks)));
-        for (service, tasks) in &changes.tasks {
-            if tasks.is_empty() {
+        for it in backends {
+            let (tasks, expects_task) = (it.tasks, it.expects_task);
+            changes.tasks.insert(
+                it.service,
+                Ready {
+                    tasks,
+                    expects_task,
+                },
+            );
+        }
+        for (service, ready) in &changes.tasks {
+            if *ready == Ready::default() {
                 self.with_tasks.remove(service);
             } else {
                 self.with_tasks.insert(service.clone());
@@ -114,7 +129,7 @@ impl Catalog {
                 if !is_replaced {
                     changes.services.push((service.id.clone(), None));
                     // The daemon reports the tasks of routed services only.
-                    changes.tasks.insert(service.id.clone(), Vec::new());
+                    changes.tasks.insert(service.id.clone(), Ready::default());
                 }
                 return Some(Box::new(move |keys| keys.remove(&service)));
             }

@@ -25,6 +25,7 @@ mod input;
 mod limits;
 mod outbound;
 mod page;
+mod queue;
 mod reach;
 mod server;
 mod service;

@@ -61,6 +61,12 @@ pub struct Limits {
     /// The longest idle time of a connection that is reused for a request that cannot be repeated. The task may be closing
     /// a connection that was idle for longer.
     pub fresh: Duration,
+    /// How long a request waits for a task.
+    pub queue: Duration,
+    /// How long a service may lack tasks before its requests no longer wait.
+    pub gap: Duration,
+    /// The maximum requests on each thread that wait for a task. One service may have half of them.
+    pub queued: usize,
 }
 
 impl Default for Limits {
@@ -97,6 +103,10 @@ impl Default for Limits {
             silence: Duration::from_secs(30),
             avoid: Duration::from_secs(3),
             fresh: Duration::from_secs(1),
+            queue: model::network::QUEUE_TIME,
+            gap: model::network::LONGEST_GAP,
+            // As many as one client may have, which leaves connections and memory to the services that have tasks.
+            queued: (requests / threads).max(LEAST_REQUESTS),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! One thread's copy of a service and its routes.
 
+use crate::catalog::Ready;
+use crate::queue::Queue;
 use crate::upstream::Task;
 use http::header::STRICT_TRANSPORT_SECURITY;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -9,7 +11,6 @@ use model::routing::{LATENCY_BOUNDS_MS, RouteCounters, RoutedService};
 use routes::balance::{Load, Rotation};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,18 +36,20 @@ pub(crate) struct Tasks {
     /// The tasks. The first `canaries` of them are the canaries.
     pub(crate) ready: Vec<Rc<Task>>,
     canaries: usize,
+    pub(crate) queue: Rc<Queue>,
 }
 
 impl Tasks {
     /// Replaces the list of tasks. The tasks that stay keep their connections, and the tasks that leave are returned.
-    pub(crate) fn replace(&mut self, tasks: &[(TaskId, IpAddr)]) -> Vec<Rc<Task>> {
+    pub(crate) fn replace(&mut self, new: &Ready) -> Vec<Rc<Task>> {
+        self.queue.follow(new);
         let old = self
             .ready
             .drain(..)
             .map(|it| ((it.id.clone(), it.address), it));
         let mut old: BTreeMap<_, _> = old.collect();
         let keep = |key| old.remove(key).unwrap_or_else(|| Rc::new(Task::new(key)));
-        self.ready = tasks.iter().map(keep).collect();
+        self.ready = new.tasks.iter().map(keep).collect();
         old.into_values().collect()
     }
 
@@ -130,6 +133,18 @@ impl Served {
         &self.service.routes[self.index]
     }
 
+    /// Whether it admits the same clients as `other`.
+    pub(crate) fn admits_like(&self, other: &Served) -> bool {
+        let (own, other) = (self.route(), other.route());
+        (own.https, &own.allow, &own.auth) == (other.https, &other.allow, &other.auth)
+            && own.forward_auth == other.forward_auth
+    }
+
+    /// The queue of its service.
+    pub(crate) fn queue(&self) -> Rc<Queue> {
+        self.tasks.borrow().queue.clone()
+    }
+
     /// Where the task takes this route's requests.
     pub(crate) fn upstream(&self, task: &Task) -> Upstream {
         let own = self.upstreams.get(&task.id).copied();
@@ -152,7 +167,9 @@ impl Served {
         h2c: Option<bool>,
         now: Instant,
     ) -> Option<Rc<Task>> {
-        let Tasks { ready, canaries } = &*self.tasks.borrow();
+        let Tasks {
+            ready, canaries, ..
+        } = &*self.tasks.borrow();
         let takes = |it: Upstream| it.port != 0 && h2c.is_none_or(|h2c| h2c == it.h2c);
         let load = |index: usize| match &ready[index] {
             task if !takes(self.upstream(task)) => Load::Tried,

@@ -41,6 +41,12 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// The route that the service of `old` has now for the same host and path.
+    pub(crate) fn current(&self, old: &Served) -> Option<&Rc<Served>> {
+        let routes = &self.services.get(&old.service.id)?.routes;
+        routes.iter().find(|it| it.route().is_at(old.route()))
+    }
+
     /// A route by which the service with this stack and name is reached at `port`.
     pub(crate) fn route_to(&self, name: &(String, String), port: u16) -> Option<&Rc<Served>> {
         let routes = &self.services.get(self.names.get(name)?)?.routes;
@@ -53,6 +59,8 @@ pub(crate) struct Worker {
     pub(crate) state: RefCell<State>,
     /// The requests in progress of each client address that has a connection to this thread.
     pub(crate) requests: RefCell<BTreeMap<IpAddr, Rc<Cell<usize>>>>,
+    /// The requests that wait for a task, of all services.
+    pub(crate) queued: Cell<usize>,
     pub(crate) is_draining: Cell<bool>,
     /// Notified when `is_draining` is set.
     pub(crate) drain: Notify,
@@ -82,6 +90,7 @@ pub(crate) fn start(shared: Arc<Shared>) -> io::Result<mpsc::UnboundedSender<Job
                 shared,
                 state: RefCell::default(),
                 requests: RefCell::default(),
+                queued: Cell::new(0),
                 is_draining: Cell::new(false),
                 drain: Notify::new(),
                 warned: Cell::new(None),
@@ -184,7 +193,8 @@ impl Worker {
             };
             let canaries = service.spec.as_ref().map_or(&[][..], |it| &it.canaries);
             service.tasks.borrow_mut().set_canaries(canaries);
-            if service.spec.is_none() && service.tasks.borrow().ready.is_empty() {
+            let is_unused = |it: &Tasks| it.ready.is_empty() && !it.queue.expects_task();
+            if service.spec.is_none() && is_unused(&service.tasks.borrow()) {
                 state.services.remove(id);
             }
         }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The only driver that spans hosts.
 pub const OVERLAY: &str = "overlay";
@@ -284,7 +285,26 @@ pub struct ServiceFact {
     pub ports: Vec<Port>,
     /// On the ingress network, the TCP ports of its routes. Only hosts may connect to them.
     pub routed_ports: Vec<u16>,
+    /// Whether a task serves or a successor is on its way. While none serves, clients then wait instead of being refused.
+    pub expects_task: bool,
+    /// On the ingress network, the tasks to which `ports` do not apply, because their own spec has other ones.
+    pub task_ports: Vec<TaskPorts>,
 }
+
+/// Tasks of one service that the same published ports lead to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskPorts {
+    /// The tasks.
+    pub tasks: Vec<TaskId>,
+    /// All of those ports, each with the target of these tasks.
+    pub ports: Vec<Port>,
+}
+
+/// How long a request or a connection waits for a task. Most clients and load balancers allow at least that much.
+pub const QUEUE_TIME: Duration = Duration::from_secs(30);
+/// How long a service may lack a task before its clients are refused at once again. Each host measures that itself, so it
+/// applies without a leader too. It covers a failover, or a grace period and a slow start.
+pub const LONGEST_GAP: Duration = Duration::from_secs(120);
 
 /// A task on a network.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

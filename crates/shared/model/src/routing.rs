@@ -326,6 +326,8 @@ pub struct Backends {
     pub service: ServiceId,
     /// Each task with its address on the ingress network.
     pub tasks: Vec<(TaskId, IpAddr)>,
+    /// As in [`ServiceFact`](crate::network::ServiceFact).
+    pub expects_task: bool,
 }
 
 /// The host's end of the ingress network.

@@ -1,6 +1,7 @@
 //! The network facts for each host: the complete set first, then incremental changes. A host gets the facts of the
 //! ingress network and of the networks of its tasks and standalone containers.
 
+use super::expected::Expected;
 use super::feed::Update;
 use super::io::Output;
 use super::members::{names, sends_from_host};
@@ -57,6 +58,10 @@ impl Leader {
     /// Sends every node the changes that an entry made to its networks.
     pub(super) fn send_facts(&mut self, step: &mut Step<'_>, index: u64, events: &[Event]) {
         let mut touched = touched(step.view, events);
+        let changed = self.expected.follow(step.view, events);
+        for service in changed.iter().filter_map(|id| step.view.service(id)) {
+            note_service(&mut touched, step.view, service);
+        }
         // The networks that a host needs depend on its tasks and on whether an ingress network exists.
         let mut moved: BTreeSet<&NodeId> = BTreeSet::new();
         let mut concerns_any_host = false;
@@ -89,6 +94,7 @@ impl Leader {
                     let seen = FactSource {
                         view: step.view,
                         quiet: self.liveness.quiet(),
+                        expected: &self.expected,
                     };
                     touched.extend(
                         self.networks
@@ -147,6 +153,7 @@ impl Leader {
         let seen = FactSource {
             view: step.view,
             quiet: self.liveness.quiet(),
+            expected: &self.expected,
         };
         for key in touched {
             let id = key.network().clone();
@@ -223,10 +230,11 @@ pub(super) fn wanted_with(
     Arc::new(others.chain(own.map(|own| own.network.clone())).collect())
 }
 
-/// The source of facts: the replicated state and the set of quiet nodes.
+/// The source of facts: the replicated state, and what only the leader knows.
 struct FactSource<'a> {
     view: &'a Store,
     quiet: &'a BTreeSet<NodeId>,
+    expected: &'a Expected,
 }
 
 impl FactSource<'_> {
@@ -234,7 +242,7 @@ impl FactSource<'_> {
     fn of_network(&self, id: &NetworkId) -> Vec<Fact> {
         let view = self.view;
         let network = view.network(id).map(|it| itself(view, it));
-        let services = view.services().filter_map(|s| service(view, s, id));
+        let services = view.services().filter_map(|s| service(self, s, id));
         let members = view.taken_on(id).filter_map(|(_, holder)| match holder {
             Holder::Task(task) => view.task(task),
             Holder::Service(_) | Holder::Node(_) | Holder::StandaloneContainer(..) => None,
@@ -262,7 +270,7 @@ impl FactSource<'_> {
         let view = self.view;
         match key {
             FactKey::Network(id) => view.network(id).map(|it| itself(view, it)),
-            FactKey::Service(network, id) => service(view, view.service(id)?, network),
+            FactKey::Service(network, id) => service(self, view.service(id)?, network),
             FactKey::Member(network, id) => match view.task(id) {
                 Some(task) => self.member(task, network),
                 None => {
@@ -375,6 +383,11 @@ fn note_task(touched: &mut BTreeSet<FactKey>, task: &Task) {
     touched.extend(networks.map(|network| FactKey::Member(network, task.id.clone())));
 }
 
+fn note_service(touched: &mut BTreeSet<FactKey>, view: &Store, service: &Service) {
+    let networks = joined(view, service).into_iter();
+    touched.extend(networks.map(|network| FactKey::Service(network, service.id.clone())));
+}
+
 /// The keys of the facts that `events` created, changed or removed.
 fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
     let mut touched = BTreeSet::new();
@@ -463,8 +476,7 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
     }
     touched.extend(networks);
     for service in services {
-        let networks = joined(view, service).into_iter();
-        touched.extend(networks.map(|network| FactKey::Service(network, service.id.clone())));
+        note_service(&mut touched, view, service);
     }
     touched
 }
@@ -563,7 +575,8 @@ fn joined(view: &Store, service: &Service) -> Vec<NetworkId> {
     ingress.chain(own).collect()
 }
 
-fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact> {
+fn service(source: &FactSource<'_>, service: &Service, network: &NetworkId) -> Option<Fact> {
+    let view = source.view;
     let is_ingress = || view.network(network).is_some_and(|n| n.spec.ingress);
     let mut own = service.serving_spec().task.joined_networks();
     if !(own.any(|id| id == network.as_str()) || (is_on_ingress(service) && is_ingress())) {
@@ -609,5 +622,7 @@ fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact>
             true => upstreams::ports(view, service),
             false => Vec::new(),
         },
+        expects_task: source.expected.contains(&service.id),
+        task_ports: Vec::new(),
     })))
 }

@@ -21,6 +21,7 @@ mod backlog;
 pub mod certificates;
 mod disks;
 mod encryption;
+mod expected;
 mod facts;
 pub mod feed;
 mod handover;
@@ -103,6 +104,7 @@ pub struct Leader {
     leaving: leaving::Leaving,
     /// The networks that the feed has.
     networks: BTreeSet<model::NetworkId>,
+    expected: expected::Expected,
     routing: routing::Routing,
     addresses: addresses::Addresses,
 }
@@ -143,6 +145,7 @@ impl Leader {
             encryption_awaits: None,
             leaving: leaving::Leaving::default(),
             networks: BTreeSet::new(),
+            expected: expected::Expected::default(),
             routing: routing::Routing::default(),
             addresses: addresses::Addresses::default(),
         }
@@ -310,6 +313,7 @@ impl Leader {
         self.reports = reports::Reports::default();
         self.liveness.start(step.now, step.view, &self.limits);
         self.hold_all_stops(step);
+        self.expected = expected::Expected::of(step.view);
         self.routing = routing::Routing::start(step.view);
         self.addresses = addresses::Addresses::start(step.view);
     }

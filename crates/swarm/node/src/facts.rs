@@ -215,6 +215,8 @@ mod tests {
                 addresses: Vec::new(),
                 ports: Vec::new(),
                 routed_ports: Vec::new(),
+                expects_task: false,
+                task_ports: Vec::new(),
             }))
         };
         for index in 1..=200 {

@@ -10,7 +10,7 @@ use crate::convert::Wire;
 use crate::convert::network::ADDRESS;
 use crate::convert::rules::Required;
 use crate::pb::dispatcher as pb;
-use model::network::{Fact, FactKey, Facts, MemberFact, ServiceFact};
+use model::network::{Fact, FactKey, Facts, MemberFact, ServiceFact, TaskPorts};
 use prost::Message as _;
 
 /// The format of facts on disk: length-delimited messages, first the full set and then changes.
@@ -102,7 +102,10 @@ fn read_key(key: pb::FactKey) -> Option<FactKey> {
 }
 
 messages! {
-    ServiceFact = pb::ServiceFact { service, network, names, addresses: ADDRESS, mode, ports, routed_ports }
+    ServiceFact = pb::ServiceFact {
+        service, network, names, addresses: ADDRESS, mode, ports, routed_ports, expects_task, task_ports,
+    }
+    TaskPorts = pb::TaskPorts { tasks, ports }
     MemberFact = pb::MemberFact {
         task, network, service, names, addresses: ADDRESS, node, host: ADDRESS, sends_from_host, serves, starts, tunnel_key,
     }
@@ -140,8 +143,13 @@ mod tests {
             names: vec!["web".into(), "www".into()],
             mode: Default::default(),
             addresses: vec!["10.0.1.2".parse().unwrap(), "fd00::2".parse().unwrap()],
-            ports: vec![port],
+            ports: vec![port.clone()],
             routed_ports: vec![8000],
+            expects_task: true,
+            task_ports: vec![TaskPorts {
+                tasks: vec!["t".into()],
+                ports: vec![port],
+            }],
         };
         let member = MemberFact {
             task: "t".into(),

@@ -122,7 +122,7 @@ messages! {
     ProbedAddress = pb::ProbedAddress { address: ADDRESS, owner }
     RouterStatus = pb::RouterStatus { index, failing, refused: Refused, unplugged: Refused, finished: Refused, probed, failing_routes, encryption, spare_works, silent, blocked, checked, tasks }
     RouterUpdate = pb::RouterUpdate { routing: Required("the routes of an update"), backends, egress: OrDefault, is_out_of_service }
-    Backends = pb::Backends { service, tasks }
+    Backends = pb::Backends { service, tasks, expects_task }
     Egress = pb::Egress { device, source: ADDRESS }
     RouteCounters = pb::RouteCounters { service, route, responses, latency, latency_micros }
 }

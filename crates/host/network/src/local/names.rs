@@ -6,6 +6,7 @@ use super::{Driver, Endpoint, LocalNetworks, NetworkSandbox, State};
 use crate::dns::{Names, Upstreams, Zone};
 use crate::nft::{Balanced, ContainerRules, Filter, Services};
 use crate::plane::{next_patrol, parts};
+use crate::queue::{Gaps, Queue};
 use model::NetworkId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -18,6 +19,7 @@ const DNS_PORT: u16 = 53;
 pub(crate) struct Overlay {
     pub(crate) names: Arc<Names>,
     pub(crate) services: Balanced,
+    pub(crate) gaps: Gaps,
     /// It decides the MTU.
     pub(crate) stage: model::encryption::Encryption,
 }
@@ -27,6 +29,7 @@ pub(super) struct Resolver {
     names: parts::Names,
     asks_host: bool,
     filter: Filter,
+    queue: Queue,
     services: Services,
     /// The inputs from which `services` was built, by network.
     balanced: BTreeMap<String, Balanced>,
@@ -143,6 +146,9 @@ impl LocalNetworks {
             return Ok(());
         };
         let (zone, services) = (state.zone(&sandbox.place), state.services(&sandbox.place));
+        let overlays = sandbox.place.endpoints();
+        let overlays = overlays.filter_map(|it| state.overlays.get(&it.network_id));
+        let gaps = Gaps::from_iter(overlays.flat_map(|it| it.gaps.clone()));
         let sandbox = state.sandbox(container)?;
         let (place, namespace) = (&sandbox.place, &sandbox.namespace);
         let servers = &place.request.nameservers;
@@ -160,12 +166,13 @@ impl LocalNetworks {
                 };
                 let sockets = parts::Names::open(namespace).await?;
                 let names = parts::Names::start(sockets, &zone, upstreams)?;
-                let filter = old.map(|old| old.filter).unwrap_or_default();
+                let (filter, queue) = old.map(|old| (old.filter, old.queue)).unwrap_or_default();
                 (
                     Resolver {
                         names,
                         asks_host,
                         filter,
+                        queue,
                         services: Services::default(),
                         balanced: BTreeMap::new(),
                     },
@@ -181,7 +188,9 @@ impl LocalNetworks {
             resolver: Some(resolver.names.port),
             ..ContainerRules::default()
         };
+        resolver.queue.begin(namespace, &gaps).await;
         parts::filter(namespace, &mut resolver.filter, rules).await?;
+        resolver.queue.settle(&gaps);
         if is_new && self.place(container).is_some() {
             // Processes that keep their socket would otherwise keep sending to the previous resolver's port.
             parts::forget(namespace, vec![parts::RESOLVER.into()]).await?;

@@ -9,7 +9,7 @@ use nix::sys::socket::{
 };
 use std::ffi::CStr;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::LazyLock;
 use std::sync::mpsc::{Sender, channel};
 use std::thread;
@@ -81,6 +81,10 @@ impl Socket {
             Errno::result(done)?;
         }
         Ok(Socket(Some(socket)))
+    }
+
+    pub(crate) fn descriptor(&self) -> io::Result<BorrowedFd<'_>> {
+        Ok(self.0.as_ref().ok_or(Errno::EBADF)?.as_fd())
     }
 
     /// Sends `bytes` as one datagram, however long. The kernel has processed it when this returns.

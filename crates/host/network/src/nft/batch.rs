@@ -50,6 +50,16 @@ pub(super) fn replace(name: &str, table: &Table) -> Message {
     batch.finish()
 }
 
+/// Creates a table that only the sending socket can change, and that the kernel removes when that is closed.
+pub(super) fn create_owned(name: &str, table: &Table) -> Message {
+    const OWNER: u32 = 2;
+    let mut batch = Batch::new(name);
+    let owned = batch.of_table().number(2, OWNER);
+    batch.message(NEW_TABLE, CREATE, &format!("table {name}"), &owned);
+    batch.change(&Table::default(), table);
+    batch.finish()
+}
+
 /// Removes the table with this name, if it exists.
 pub(super) fn remove(name: &str) -> Message {
     Batch::without(name).finish()

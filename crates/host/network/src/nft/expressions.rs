@@ -485,3 +485,23 @@ pub(super) fn reset() -> Attributes {
 pub(super) fn unreachable() -> Attributes {
     expression("reject", Attributes::new().number(1, 2).bytes(2, &[1]))
 }
+
+/// The flag with which a packet continues if no process reads its queue.
+const BYPASS: u16 = 1;
+
+/// Puts the packet into the netfilter queue with this number.
+pub(super) fn enqueue(number: u16) -> Attributes {
+    let data = Attributes::new()
+        .bytes(1, &number.to_be_bytes())
+        .bytes(2, &1_u16.to_be_bytes())
+        .bytes(3, &BYPASS.to_be_bytes());
+    expression("queue", data)
+}
+
+/// As [`enqueue`], with the target of iptables, for a kernel without `nft_queue`.
+pub(super) fn enqueue_as_iptables(number: u16) -> Attributes {
+    const REVISION: u32 = 3;
+    let info = [number, 1, BYPASS, 0].map(u16::to_ne_bytes).concat();
+    let data = Attributes::new().text(1, "NFQUEUE").number(2, REVISION);
+    expression("target", data.bytes(3, &info))
+}

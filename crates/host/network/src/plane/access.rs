@@ -62,10 +62,9 @@ impl Access {
             match fact {
                 Fact::Network(network) => self.on(&network.id).network = Some(Arc::clone(network)),
                 Fact::Service(service) => {
-                    let targets = service
-                        .ports
-                        .iter()
-                        .map(|port| (port.protocol, port.target));
+                    let of_tasks = service.task_ports.iter().flat_map(|it| &it.ports);
+                    let ports = service.ports.iter().chain(of_tasks);
+                    let targets = ports.map(|port| (port.protocol, port.target));
                     let ports = OpenPorts {
                         targets: targets.collect(),
                         routed: service.routed_ports.iter().copied().collect(),

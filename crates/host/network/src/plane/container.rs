@@ -10,6 +10,7 @@ use super::{Joining, PlaneError};
 use crate::dns::{Exception, Exceptions, SocketStore, Sockets, Upstreams};
 use crate::kernel::{KernelError, Kind, Link, Links, Mac, Namespace, ReturnRoute, Veth, sysctl};
 use crate::nft::{ContainerRules, Filter, Ingress, Mesh, Overlap};
+use crate::queue::Queue;
 use ipnet::IpNet;
 use model::{NetworkId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,7 @@ pub(crate) struct Container {
     /// The view last applied to its rules and resolver.
     view: Option<Arc<View>>,
     filter: Filter,
+    queue: Queue,
     /// What it accepts from the ingress network, if it is on that network.
     exposure: Option<Exposure>,
 }
@@ -75,6 +77,7 @@ impl Container {
             names: None,
             view: None,
             filter: Filter::default(),
+            queue: Queue::default(),
             exposure: None,
         }
     }
@@ -211,7 +214,7 @@ impl Container {
             // The routes were removed with the old devices.
             self.view = None;
         }
-        if self.update(view) {
+        if self.update(view).await {
             return Ok(());
         }
         if self.names.is_none() {
@@ -251,14 +254,16 @@ impl Container {
             ingress: self.ingress(),
             overlap: overlap.map(|(overlap, _)| overlap),
         };
+        self.queue.begin(&self.namespace, &view.gaps).await;
         parts::filter(&self.namespace, &mut self.filter, rules).await?;
+        self.queue.settle(&view.gaps);
         self.view = Some(Arc::clone(view));
         Ok(())
     }
 
     /// Applies a view that differs from the last only in names and services, without entering the namespace. Returns
     /// false if [`Container::follow`] is needed.
-    pub(crate) fn update(&mut self, view: &Arc<View>) -> bool {
+    pub(crate) async fn update(&mut self, view: &Arc<View>) -> bool {
         if self.record.joining.is_alone() {
             return self.configured;
         }
@@ -268,9 +273,11 @@ impl Container {
         if Arc::ptr_eq(applied, view) {
             return true;
         }
+        self.queue.begin(&self.namespace, &view.gaps).await;
         if applied.mesh != view.mesh || !self.filter.update_services(&view.services) {
             return false;
         }
+        self.queue.settle(&view.gaps);
         names.follow(&view.zone);
         self.view = Some(Arc::clone(view));
         true

@@ -3,7 +3,9 @@
 use super::ports::PublishedPort;
 use crate::dns::Names;
 use crate::kernel::{Mac, ReturnRoute};
+use crate::local::Overlay;
 use crate::nft::Balanced;
+use crate::queue::{Destination, Gaps};
 use crate::secure::Peers;
 use crate::{Bag, Shards};
 use ipnet::IpNet;
@@ -61,6 +63,8 @@ pub(crate) struct Segment {
     /// The return routes by which tasks reply to clients of published ports, through the forwarding host.
     pub(crate) return_routes: BTreeSet<ReturnRoute>,
     pub(crate) services: Balanced,
+    /// The virtual IPs whose service expects a task, and has none that serves.
+    pub(crate) awaited: BTreeSet<IpAddr>,
     pub(crate) names: Arc<Names>,
     /// Ports that hosts publish, by service.
     pub(crate) openings: BTreeMap<ServiceId, Vec<PublishedPort>>,
@@ -127,6 +131,25 @@ impl Segment {
     /// The name and the port of the spare one.
     pub(crate) fn spare(&self, network: &NetworkId) -> Option<(String, u16)> {
         Some((self.device(network, !self.encrypted), self.spare_port?))
+    }
+
+    /// The virtual IPs whose connections wait.
+    pub(crate) fn gaps(&self) -> Gaps {
+        let gap = |address: &IpAddr| {
+            let starting = self.services.get(address).into_iter().flat_map(Bag::iter);
+            (Destination::Address(*address), starting.copied().collect())
+        };
+        self.awaited.iter().map(gap).collect()
+    }
+
+    /// What standalone containers see of it.
+    pub(crate) fn overlay(&self) -> Overlay {
+        Overlay {
+            names: Arc::clone(&self.names),
+            services: self.services.clone(),
+            gaps: self.gaps(),
+            stage: self.stage,
+        }
     }
 
     /// Whether tasks on this network see the addresses of the clients that this host forwards.

@@ -2,7 +2,10 @@
 
 use super::outside::{self, Outside};
 use super::plan::{self, HostPlan, Segment};
+use super::relays::Relays;
+use super::reserved::Reserved;
 use crate::nft::{HostEndpoint, HostRules, Published};
+use crate::queue::{Destination, Gaps};
 use crate::{Bag, Shards};
 use ipnet::IpNet;
 use model::network::{MemberFact, Port, Protocol, ServiceFact};
@@ -17,7 +20,12 @@ pub(crate) struct PublishedPort {
     network: NetworkId,
     protocol: Protocol,
     published: u16,
-    target: u16,
+    /// Absent if only tasks with a target of their own have this port.
+    target: Option<u16>,
+    /// The service's tasks that have targets of their own, each with its index in `group_targets`.
+    groups: Arc<BTreeMap<TaskId, usize>>,
+    group_targets: Vec<Option<u16>>,
+    expects_task: bool,
     /// The tasks that accept connections, with their addresses in `members`.
     tasks: Shards<TaskId, Vec<IpAddr>>,
     /// The tasks' socket addresses, limited to subnets in which this host has an address for their replies.
@@ -30,40 +38,64 @@ impl PublishedPort {
         (self.protocol, self.published)
     }
 
-    /// Adds a task as a backend. `own` has this host's addresses on the network.
+    /// Whether its connections wait for a task.
+    fn has_gap(&self) -> bool {
+        self.expects_task && self.protocol == Protocol::Tcp && self.tasks.is_empty()
+    }
+
+    fn target_of(&self, task: &TaskId) -> Option<u16> {
+        let group = self.groups.get(task);
+        group.map_or(self.target, |group| self.group_targets[*group])
+    }
+
+    /// Adds a task as a backend, if it has this port. `own` has this host's addresses on the network.
     pub(super) fn add(&mut self, task: &MemberFact, own: &[IpNet]) {
+        let Some(target) = self.target_of(&task.task) else {
+            return;
+        };
         let addresses = task.addresses.iter().copied();
         let reached = addresses.filter(|address| own.iter().any(|own| own.contains(address)));
         let reached: Vec<IpAddr> = reached.collect();
         for address in &reached {
-            self.members.add(SocketAddr::new(*address, self.target));
+            self.members.add(SocketAddr::new(*address, target));
         }
         self.tasks.insert(task.task.clone(), reached);
     }
 
     /// Removes a task as a backend.
     pub(super) fn remove(&mut self, task: &TaskId) {
-        for address in self.tasks.take(task).into_iter().flatten() {
-            self.members.remove(&SocketAddr::new(address, self.target));
+        if let Some((addresses, target)) = self.tasks.take(task).zip(self.target_of(task)) {
+            for address in addresses {
+                self.members.remove(&SocketAddr::new(address, target));
+            }
         }
     }
 }
 
 /// The published ports of a service, without backends.
 pub(crate) fn openings(service: &ServiceFact) -> Vec<PublishedPort> {
-    let opening = |port: &Port| PublishedPort {
+    let groups = service.task_ports.iter().enumerate();
+    let groups = groups.flat_map(|(at, it)| it.tasks.iter().map(move |task| (task.clone(), at)));
+    let groups = Arc::new(BTreeMap::from_iter(groups));
+    let by_number = |ports: &[Port]| {
+        let ports = ports.iter().filter(|it| it.published != 0);
+        BTreeMap::from_iter(ports.map(|it| ((it.protocol, it.published), it.target)))
+    };
+    let usual = by_number(&service.ports);
+    let own = Vec::from_iter(service.task_ports.iter().map(|it| by_number(&it.ports)));
+    let numbers = BTreeSet::from_iter(own.iter().chain([&usual]).flat_map(BTreeMap::keys));
+    let opening = |number: &(Protocol, u16)| PublishedPort {
         network: service.network.clone(),
-        protocol: port.protocol,
-        published: port.published,
-        target: port.target,
+        protocol: number.0,
+        published: number.1,
+        target: usual.get(number).copied(),
+        groups: Arc::clone(&groups),
+        group_targets: own.iter().map(|it| it.get(number).copied()).collect(),
+        expects_task: service.expects_task && usual.contains_key(number),
         tasks: Shards::default(),
         members: Bag::default(),
     };
-    let ports = service.ports.iter();
-    ports
-        .filter(|port| port.published != 0)
-        .map(opening)
-        .collect()
+    numbers.into_iter().map(opening).collect()
 }
 
 /// The rules for the host's table. `here` has each local container's address on the gateway bridge and its host-mode
@@ -80,13 +112,14 @@ pub(crate) fn host_rules(
     for opening in plan.openings() {
         let (mut near, mut far) = (Bag::default(), opening.members.clone());
         for (task, (own, _)) in here {
-            let Some(addresses) = opening.tasks.get(*task) else {
+            let Some((addresses, target)) = opening.tasks.get(*task).zip(opening.target_of(task))
+            else {
                 continue;
             };
-            near.add(SocketAddr::new((*own).into(), opening.target));
+            near.add(SocketAddr::new((*own).into(), target));
             // The gateway bridge takes no clients with IPv6.
             for address in addresses.iter().filter(|address| address.is_ipv4()) {
-                far.remove(&SocketAddr::new(*address, opening.target));
+                far.remove(&SocketAddr::new(*address, target));
             }
         }
         let paths = [
@@ -94,7 +127,8 @@ pub(crate) fn host_rules(
             (far, plan::host_endpoint(&opening.network)),
         ];
         for (members, device) in paths {
-            if !members.is_empty() {
+            // A port stays reserved while its connections wait.
+            if !members.is_empty() || opening.has_gap() {
                 published.push(Published {
                     protocol: opening.protocol,
                     port: opening.published,
@@ -169,4 +203,12 @@ pub(crate) fn opened_udp(old: Option<&HostRules>, new: &HostRules) -> Vec<u16> {
     };
     let old = old.map(open).unwrap_or_default();
     open(new).difference(&old).map(|(port, ..)| *port).collect()
+}
+
+/// The ports whose connections wait. One that another program has on some address is left out, for the sake of its clients.
+pub(super) fn gaps(plan: &HostPlan, reserved: &Reserved, relays: &Relays) -> Gaps {
+    let ports = plan.openings().filter(|it| it.has_gap());
+    let ports = ports.map(|it| it.published);
+    let ours = ports.filter(|port| reserved.has(*port) && !relays.is_busy(*port));
+    Gaps::from_iter(ours.map(|port| (Destination::Port(port), Vec::new())))
 }

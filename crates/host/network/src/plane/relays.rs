@@ -152,6 +152,11 @@ impl Relays {
         Ok(())
     }
 
+    /// Whether another process has bound this TCP port for IPv6.
+    pub(crate) fn is_busy(&self, port: u16) -> bool {
+        self.busy.contains(&(Protocol::Tcp, port))
+    }
+
     /// Whether another process has bound a published port.
     pub(crate) fn has_port_conflict(&self) -> bool {
         !self.busy.is_empty()
@@ -183,7 +188,6 @@ fn port(name: &str) -> Option<Port> {
 fn ports(rules: &HostRules) -> BTreeSet<Port> {
     let published = rules.published.iter();
     let published = published.filter(|p| p.protocol != Protocol::Sctp && p.address.is_none());
-    let published = published.filter(|published| !published.members.is_empty());
     published
         .map(|published| (published.protocol, published.port))
         // Clients are relayed to 127.0.0.1. Another process on that address must not become reachable from outside.

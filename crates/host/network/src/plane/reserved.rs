@@ -129,6 +129,12 @@ impl Reserved {
         })
     }
 
+    /// Whether this host has a TCP port on all of its IPv4 addresses.
+    pub(crate) fn has(&self, port: u16) -> bool {
+        let everywhere = (Ipv4Addr::UNSPECIFIED, port).into();
+        self.ours.contains_key(&(Protocol::Tcp, everywhere))
+    }
+
     pub(crate) fn has_port_conflict(&self) -> bool {
         !self.busy.is_empty()
     }

@@ -88,6 +88,7 @@ impl Shares<'_> {
             let services = &mut self.segment.services;
             self.users.is_disputed |= change.only(services, *address, Bag::default());
         }
+        self.awaited(change, service);
         for name in &service.names {
             match service.mode {
                 EndpointMode::Vip => self.name(change, name, &service.addresses),
@@ -134,6 +135,7 @@ impl Shares<'_> {
                 Change::Add
             };
             self.destinations(change, service, &addresses);
+            self.awaited(change, service);
         }
         self.destinations(change, service, &task.addresses);
         for name in &service.names {
@@ -142,6 +144,16 @@ impl Shares<'_> {
         for (name, port) in names_of_ports(service) {
             let host = task.names.last().map(|name| self.qualified(name));
             self.listener(change, name, host.map(|host| Listener { host, port }));
+        }
+    }
+
+    /// Applies the share of a service while none of its tasks serves.
+    fn awaited(&mut self, change: Change, service: &ServiceFact) {
+        for address in service.addresses.iter().filter(|_| service.expects_task) {
+            match change {
+                Change::Add => self.segment.awaited.insert(*address),
+                Change::Remove => self.segment.awaited.remove(address),
+            };
         }
     }
 

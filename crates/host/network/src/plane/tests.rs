@@ -4,6 +4,7 @@ mod clients;
 mod examining;
 mod facts;
 mod floating;
+mod gaps;
 mod hosts;
 mod isolation;
 mod planning;

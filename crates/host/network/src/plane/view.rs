@@ -4,6 +4,7 @@ use super::plan::{HostPlan, Segment};
 use crate::dns::Zone;
 use crate::kernel::ReturnRoute;
 use crate::nft::{Balanced, Services};
+use crate::queue::Gaps;
 use model::NetworkId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,6 +14,8 @@ use std::sync::Arc;
 pub(crate) struct View {
     pub(crate) zone: Arc<Zone>,
     pub(crate) services: Services,
+    /// The virtual IPs whose connections wait.
+    pub(crate) gaps: Gaps,
     /// The ingress network, and the return routes for replies to clients of published ports.
     pub(crate) mesh: Option<(NetworkId, BTreeSet<ReturnRoute>)>,
 }
@@ -56,6 +59,7 @@ impl View {
         View {
             zone: Arc::new(Zone(names.collect())),
             services,
+            gaps: new.iter().flatten().flat_map(|it| it.gaps()).collect(),
             mesh,
         }
     }

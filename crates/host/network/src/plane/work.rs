@@ -8,7 +8,7 @@ use super::outside::{self, Outside};
 use super::parts;
 use super::plan::{self, HostPlan};
 use super::planner::Planner;
-use super::ports::{PublishedPort, host_rules, opened_udp};
+use super::ports::{self, PublishedPort, host_rules, opened_udp};
 use super::problems::{Failed, Problems, Topic};
 use super::reach::Targets;
 use super::record::{self, Record};
@@ -21,6 +21,7 @@ use crate::dns::{SocketStore, Upstreams};
 use crate::kernel::{Changes, KernelContext, KernelError, Link, Links, Namespace, sysctl};
 use crate::local::{LocalNetworks, Overlay, TasksGateway};
 use crate::nft::{self, Filter, HostRules};
+use crate::queue::Queue;
 use crate::secure::Secure;
 use futures_util::{StreamExt as _, stream};
 use ipnet::Ipv4Net;
@@ -35,7 +36,7 @@ use std::fs;
 use std::future::ready;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use tokio::sync::watch;
 
 /// The number of containers updated concurrently. Each briefly needs a thread, and the kernel serializes part of the
@@ -91,6 +92,7 @@ pub(super) struct State {
     /// The rules last written to the host's table.
     rules: Option<HostRules>,
     filter: Filter,
+    queue: Queue,
     access: Access,
     failed: Failed,
     /// Set while `swarm doctor` probes the tunnels, so that its packets pass the same sender check as real traffic.
@@ -138,17 +140,7 @@ impl State {
     /// What standalone containers see of each network.
     fn overlays(&self) -> BTreeMap<String, Overlay> {
         let networks = self.plan.iter().flat_map(|plan| &plan.networks);
-        let overlays = networks.map(|(id, segment)| {
-            let (names, services) = (Arc::clone(&segment.names), segment.services.clone());
-            (
-                id.to_string(),
-                Overlay {
-                    names,
-                    services,
-                    stage: segment.stage,
-                },
-            )
-        });
+        let overlays = networks.map(|(id, segment)| (id.to_string(), segment.overlay()));
         overlays.collect()
     }
 
@@ -304,7 +296,7 @@ impl Shared {
             let view = state
                 .views
                 .of(plan, container.networks().cloned().collect());
-            if !container.update(&view) {
+            if !container.update(&view).await {
                 return false;
             }
             // The kernel did that work on this thread, so let other tasks run.
@@ -550,6 +542,8 @@ impl Shared {
         }
         let problems = state.reserved.problems().chain(state.relays.problems());
         self.problems.set(Topic::Ports, problems);
+        let gaps = ports::gaps(plan, &state.reserved, &state.relays);
+        state.queue.begin(&self.host, &gaps).await;
         if state.rules.as_ref() != Some(&rules) {
             match rules == HostRules::default() {
                 // Ignore errors: a kernel without nftables has no table to remove.
@@ -566,6 +560,7 @@ impl Shared {
             state.rules = Some(rules);
             FlowCleaner::forget_untranslated(&self.host, opened).await;
         }
+        state.queue.settle(&gaps);
         Ok(())
     }
 

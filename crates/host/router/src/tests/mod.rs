@@ -8,6 +8,7 @@ mod limits;
 mod logins;
 mod options;
 mod panics;
+mod queue;
 mod requests;
 mod slow;
 mod support;

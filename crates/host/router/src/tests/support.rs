@@ -57,6 +57,9 @@ impl Router {
             silence: NEVER,
             avoid: NEVER,
             fresh: NEVER,
+            queue: NEVER,
+            gap: NEVER,
+            queued: 100,
         };
         change(&mut limits);
         let [plain, tls] = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
@@ -212,6 +215,7 @@ pub(super) fn web(routes: &[&str], tasks: &[&Task], canaries: &[&Task]) -> Route
     update.backends.push(Backends {
         service: "web".into(),
         tasks,
+        expects_task: false,
     });
     update
 }

@@ -145,13 +145,16 @@ impl Search<'_> {
                 let (_, lease) = pending.remove(index);
                 match result {
                     Ok(socket) => {
-                        // A task that has left the table meanwhile is passed over if there is another. Its node has seen no
-                        // request on this connection, and so would not wait for one before it stops the task.
+                        // A task that has left the table meanwhile is passed over if there is another, or one is expected. Its
+                        // node has seen no request on this connection, and so would not wait for one before it stops the task.
                         if lease.is_retired()
                             && let Some(other) = self.next(Instant::now())
                         {
                             next = Some(other);
                             continue;
+                        }
+                        if lease.is_retired() && served.queue().has_gap() {
+                            return Err(Failure::NoTask);
                         }
                         pending[..index]
                             .iter()

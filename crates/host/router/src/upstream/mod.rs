@@ -49,9 +49,34 @@ enum Failed {
     Finally(Failure),
 }
 
+/// Sends a request to a task. As long as none has seen it, it may wait for one in its service's queue.
 pub(crate) async fn forward(
     exchange: &mut Exchange,
     outbound: &mut Outbound,
+) -> Result<Response<Content>, Failure> {
+    loop {
+        let mut is_unseen = true;
+        let failure = match send(exchange, outbound, &mut is_unseen).await {
+            Err(failure) if is_unseen => failure,
+            outcome => return outcome,
+        };
+        let (worker, queue) = (&exchange.client.worker, outbound.served.queue());
+        let is_silent = failure == Failure::Timeout;
+        if !Box::pin(queue.wait(worker, exchange.started, is_silent)).await {
+            return Err(failure);
+        }
+        // The successor may have another port. A request that was admitted under other options does not reach it.
+        let current = worker.state.borrow().current(&outbound.served).cloned();
+        let current = current.filter(|it| it.admits_like(&outbound.served));
+        outbound.served = current.ok_or(Failure::NoTask)?;
+    }
+}
+
+/// Tries the tasks that are ready now. Clears `is_unseen` if one of them may have acted on the request.
+async fn send(
+    exchange: &mut Exchange,
+    outbound: &mut Outbound,
+    is_unseen: &mut bool,
 ) -> Result<Response<Content>, Failure> {
     let Outbound {
         served,
@@ -132,6 +157,7 @@ pub(crate) async fn forward(
         } else {
             Failure::BadGateway
         };
+        *is_unseen &= matches!(outcome, Err(Failed::Unsent | Failed::Refused));
         match outcome {
             Ok(mut response) => {
                 if !*is_question {

@@ -16,6 +16,8 @@ fn changes(network: u8, services: Range<u32>, version: u8) -> (NetworkId, Change
             addresses: Vec::new(),
             ports: Vec::new(),
             routed_ports: Vec::new(),
+            expects_task: false,
+            task_ports: Vec::new(),
         }));
         (fact.key(), (version > 0).then_some(fact))
     };

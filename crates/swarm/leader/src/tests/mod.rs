@@ -11,6 +11,7 @@ mod deployers;
 mod disks;
 mod disposable;
 mod encryption;
+mod expected;
 mod facts;
 mod images;
 mod ingress;

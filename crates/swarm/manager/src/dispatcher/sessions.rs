@@ -607,6 +607,8 @@ mod tests {
                 addresses: Vec::new(),
                 ports: Vec::new(),
                 routed_ports: Vec::new(),
+                expects_task: false,
+                task_ports: Vec::new(),
             }));
             (fact.key(), Some(fact))
         };

@@ -27,6 +27,8 @@ pub(super) struct RouterTable {
     facts: BTreeMap<FactKey, Fact>,
     /// For each service, the addresses of the tasks that take requests.
     ready: BTreeMap<ServiceId, BTreeMap<TaskId, IpAddr>>,
+    /// The services whose requests wait while they reach no task.
+    expecting: BTreeSet<ServiceId>,
     egress: Egress,
     /// Whether routers have had a complete update, and every change of items since.
     has_sent_all: bool,
@@ -112,9 +114,17 @@ impl RouterTable {
     fn note_change(&mut self, key: &FactKey, old: Option<Fact>) {
         let (old, new) = (backend(old.as_ref()), backend(self.facts.get(key)));
         match key {
-            // The router of an earlier daemon may still have tasks of a service that has none now.
-            FactKey::Service(_, service) if self.items.is_none() => {
-                self.note_tasks_of(service.clone())
+            FactKey::Service(_, service) => {
+                let has_changed = match self.facts.get(key) {
+                    Some(Fact::Service(it)) if it.expects_task => {
+                        self.expecting.insert(service.clone())
+                    }
+                    _ => self.expecting.remove(service),
+                };
+                // The router of an earlier daemon may still have tasks of a service that has none now.
+                if has_changed || self.items.is_none() {
+                    self.note_tasks_of(service.clone());
+                }
             }
             FactKey::Member(_, task) if old != new => {
                 if let Some((service, _)) = old
@@ -175,7 +185,11 @@ impl RouterTable {
             let RoutingItem::Service(service) = items.get(&RoutingKey::Service(id.clone()))? else {
                 return None;
             };
-            let port = service.routes.iter().find(|it| it.forwards())?.port;
+            let port = service
+                .routes
+                .iter()
+                .find(|it| it.forwards() && it.port != 0)?
+                .port;
             let tasks = tasks
                 .values()
                 .take(count)
@@ -246,6 +260,7 @@ impl RouterTable {
             Backends {
                 service: service.clone(),
                 tasks: tasks.map(|(task, at)| (task.clone(), *at)).collect(),
+                expects_task: self.expecting.contains(service),
             }
         });
         RouterUpdate {

@@ -151,6 +151,8 @@ mod tests {
                 addresses: Vec::new(),
                 ports: Vec::new(),
                 routed_ports,
+                expects_task: false,
+                task_ports: Vec::new(),
             }))
         };
         let released = *b"\x12\x08\x0a\x01s\x12\x01n\x20\x01";

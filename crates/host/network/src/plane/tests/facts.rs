@@ -168,6 +168,16 @@ impl Facts {
         facts
     }
 
+    /// Changes the fact of `web`.
+    pub(super) fn with_service(mut self, change: impl Fn(&mut ServiceFact)) -> Facts {
+        for fact in self.facts.values_mut() {
+            if let Fact::Service(service) = fact {
+                change(Arc::make_mut(service));
+            }
+        }
+        self
+    }
+
     /// Takes a task out of load balancing.
     pub(super) fn stopping(mut self, task: &str) -> Facts {
         let key = FactKey::Member(self.network.as_str().into(), task.into());
@@ -221,6 +231,8 @@ impl Facts {
             addresses: addresses.iter().map(|a| a.parse().unwrap()).collect(),
             ports,
             routed_ports: Vec::new(),
+            expects_task: false,
+            task_ports: Vec::new(),
         };
         self.add(Fact::Service(service.into()))
     }

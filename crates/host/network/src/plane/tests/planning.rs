@@ -70,6 +70,11 @@ fn any_fact(rng: &mut Rng) -> Fact {
                 address: None,
             }],
             routed_ports: Vec::new(),
+            expects_task: rng.below(2) == 0,
+            task_ports: vec![model::network::TaskPorts {
+                tasks: vec![format!("task{}", rng.below(20)).into()],
+                ports: Vec::new(),
+            }],
         })),
         kind => {
             let (task, host) = (rng.below(20), rng.below(3));

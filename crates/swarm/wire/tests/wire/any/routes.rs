@@ -354,7 +354,8 @@ pub fn router_update() -> BoxedStrategy<RouterUpdate> {
     });
     let backends = fields!(Backends {
         service: id(),
-        tasks: vec((id(), address()), 0..3)
+        tasks: vec((id(), address()), 0..3),
+        expects_task: any::<bool>()
     });
     let egress = fields!(Egress {
         device: text(),

@@ -1,0 +1,104 @@
+//! Clients wait while a service has no task, and reach its old tasks while an update fails. Needs root.
+
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::packets::insides;
+use cluster_tests::hosts::service::{ids, running};
+use cluster_tests::hosts::{Cluster, IMAGE, eventually};
+use test_support::DEADLINE;
+
+/// Longer than a request may wait in a queue.
+const PATIENCE: Duration = Duration::from_secs(40);
+/// The pause between two requests of one way. They do not wait for one another.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Only its first start is quick. The shell is the first process, so it ignores SIGTERM.
+const SLOW_SERVER: &str = "[ -e /data/index.html ] && sleep 3; echo hello >/data/index.html; httpd -f -p 8000 -h /data; :";
+
+fn ask(address: SocketAddr) -> Result<()> {
+    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.write_all(b"GET / HTTP/1.0\r\nHost: shop.test\r\n\r\n")?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    ensure!(answer.ends_with("hello\n"), "{answer:?}");
+    Ok(())
+}
+
+/// Sends requests until `is_over`, and returns the longest time that one took. Fails if any has failed.
+fn visit(address: SocketAddr, is_over: &AtomicBool) -> Result<Duration> {
+    let outcomes = std::thread::scope(|scope| {
+        let mut requests = Vec::new();
+        while !is_over.load(Ordering::Relaxed) {
+            let began = Instant::now();
+            requests.push(scope.spawn(move || ask(address).map(|()| began.elapsed())));
+            std::thread::sleep(PAUSE);
+        }
+        Vec::from_iter(requests.into_iter().map(|it| it.join().expect("no panic")))
+    });
+    let (all, failed) = (
+        outcomes.len(),
+        outcomes.iter().filter(|it| it.is_err()).count(),
+    );
+    let times = outcomes.into_iter().collect::<Result<Vec<_>>>();
+    let times = times.with_context(|| format!("{failed} of {all} requests to {address} failed"))?;
+    times.into_iter().max().context("nothing was asked")
+}
+
+#[test]
+fn an_update_of_one_replica_with_a_volume_fails_no_request() -> Result<()> {
+    let cluster = Cluster::builder().managers(1).workers(1).start()?;
+    let m1 = cluster.host("m1");
+    m1.cli_words("network create -d overlay back", &[])?;
+    let create = "service create --network back --name";
+    let client = format!("{create} client --constraint node.role==manager {IMAGE} sleep 1000000");
+    m1.cli_words(&client, &[])?;
+    let web = format!(
+        "{create} web --constraint node.role==worker --mount src=data,dst=/data -p 8080:8000 \
+         --label starling.route=http://shop.test,port=8000 --stop-grace-period 2s {IMAGE} sh -c"
+    );
+    m1.cli_words(&web, &[SLOW_SERVER])?;
+    let client = insides(m1)?.pop().context("no client")?;
+    let virtual_ip = client.look_up("web")?.pop_first().context("no address")?;
+    let virtual_ip = SocketAddr::new(virtual_ip, 8000);
+    let [route, port] = [80, 8080].map(|port| SocketAddr::new(m1.address().into(), port));
+    eventually("each way leads to the task", DEADLINE, || {
+        cluster.in_outside_network(|| ask(route).and(ask(port)))?;
+        client.run(|| ask(virtual_ip))
+    })?;
+
+    let (old, is_over) = (ids(&running(&m1.api(), "web")?), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let visitors = [
+            scope.spawn(|| cluster.in_outside_network(|| visit(route, &is_over))),
+            scope.spawn(|| cluster.in_outside_network(|| visit(port, &is_over))),
+            scope.spawn(|| client.run(|| visit(virtual_ip, &is_over))),
+        ];
+        let updated = m1.cli_words("service update -f web", &[]);
+        is_over.store(true, Ordering::Relaxed);
+        for visitor in visitors {
+            let longest = visitor.join().expect("no panic")?;
+            ensure!(longest > Duration::from_secs(3), "there was no gap");
+        }
+        updated
+    })?;
+    ensure!(old.is_disjoint(&ids(&running(&m1.api(), "web")?)));
+
+    m1.cli_words("service scale web=0", &[])?;
+    eventually("a stopped service is refused at once", DEADLINE, || {
+        let began = Instant::now();
+        for address in [route, port] {
+            ensure!(cluster.in_outside_network(|| ask(address)).is_err());
+        }
+        ensure!(client.run(|| ask(virtual_ip)).is_err());
+        ensure!(
+            began.elapsed() < PATIENCE / 4,
+            "it took {:?}",
+            began.elapsed()
+        );
+        Ok(())
+    })
+}
