@@ -102,3 +102,43 @@ fn an_update_of_one_replica_with_a_volume_fails_no_request() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+fn old_tasks_stay_reachable_while_an_update_of_their_ports_fails() -> Result<()> {
+    let cluster = Cluster::builder().managers(1).start()?;
+    let m1 = cluster.host("m1");
+    let server = "echo hello >/tmp/index.html; exec httpd -f -p 8000 -h /tmp";
+    let label = "starling.route=http://shop.test,port=8000";
+    for (name, old, new, port) in [
+        (
+            "target",
+            "-p 8080:8000".to_owned(),
+            "--publish-rm 8000 --publish-add 8080:8001".to_owned(),
+            8080,
+        ),
+        (
+            "route",
+            format!("--label {label}"),
+            "--label-rm starling.route --publish-add 8081:8001".to_owned(),
+            80,
+        ),
+        (
+            "port",
+            "-p 8082:8000".to_owned(),
+            "--publish-rm 8000 --label-add starling.route=http://new.test,port=8001".to_owned(),
+            8082,
+        ),
+    ] {
+        let create = format!("service create --name {name} --update-order start-first {old}");
+        m1.cli_words(&format!("{create} {IMAGE} sh -c"), &[server])?;
+        let address = SocketAddr::new(m1.address().into(), port);
+        let answers = || cluster.in_outside_network(|| ask(address));
+        eventually("it answers", DEADLINE, answers)?;
+        m1.cli_refuses(
+            &format!("service update {new} --entrypoint /missing {name}"),
+            &[],
+        )?;
+        answers().with_context(|| format!("the old task of {name}"))?;
+    }
+    Ok(())
+}

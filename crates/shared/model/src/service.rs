@@ -1,8 +1,10 @@
 //! Services: what should run, and how it is replaced.
 
 mod phases;
+mod replaced;
 mod spec;
 
+pub use replaced::Replaced;
 pub(crate) use spec::validate_additions;
 pub use spec::{HostWait, STOP_DELAY_LABEL, ServiceSpec};
 

@@ -3,8 +3,9 @@
 use crate::address::next_free;
 use ipnet::IpNet;
 use model::network::{Attachment, Endpoint, FREE_PORTS, HostEndpoint, Port, Protocol, PublishMode};
+use model::route::{HTTP_PORT, HTTPS_PORT};
 use model::service::{EndpointMode, EndpointSpec};
-use model::{Network, NetworkId, NodeId, Service, ServiceId, Task, TaskSpec};
+use model::{Feature, Network, NetworkId, NodeId, Service, ServiceId, Task, TaskSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -18,7 +19,7 @@ pub struct Memory {
     last: BTreeMap<(NetworkId, IpNet), IpAddr>,
     /// Services whose allocation failed, with the reason.
     pub(crate) waiting: BTreeMap<ServiceId, Reason>,
-    /// Services that run without a port, until the service that they replace gives it up.
+    /// Services that run without a port until the service that they replace gives it up, or keep one for outdated tasks.
     pub(crate) successors: BTreeSet<ServiceId>,
 }
 
@@ -156,6 +157,11 @@ impl<'a> Allocation<'a> {
             }
             ports.push(port);
         }
+        let former = self.former_ports(service, &ports);
+        if !former.is_empty() {
+            self.memory.successors.insert(service.id.clone());
+        }
+        ports.extend(former);
         let mut addresses = Vec::new();
         if spec.mode.unwrap_or_default() == EndpointMode::Vip {
             let had = BTreeMap::from_iter(old.addresses.iter().rev().map(|it| (&it.network, it)));
@@ -168,6 +174,36 @@ impl<'a> Allocation<'a> {
             }
         }
         Ok(Endpoint { ports, addresses })
+    }
+
+    /// The ports that a service keeps beside `new` for its [outdated tasks](model::service::Replaced). It gives way to the
+    /// routers, and to any spec that asks for the number.
+    fn former_ports(&self, service: &Service, new: &[Port]) -> Vec<Port> {
+        let view = self.view;
+        let number = |port: &Port| (port.protocol, port.published);
+        let taken = BTreeSet::from_iter(new.iter().map(number));
+        let old = service.endpoint.ports.iter();
+        let old = old.filter(|it| it.mode == PublishMode::Ingress && !taken.contains(&number(it)));
+        let mut former = Vec::from_iter(old.cloned());
+        if former.is_empty() || !view.has(Feature::FormerPorts) {
+            return Vec::new();
+        }
+        let tasks = view.tasks_of_service(&service.id);
+        let tasks = tasks.filter(|it| it.is_wanted() && it.may_run());
+        let versions = BTreeMap::from_iter(tasks.map(|it| (it.spec_version, it)));
+        let replaced = versions.values().map(|it| service.replaced_for(it));
+        let replaced = Vec::from_iter(replaced.flat_map(|it| it.ports));
+        former.retain(|port| replaced.iter().any(|it| it.is_published_as(port)));
+        if former.is_empty() {
+            return former;
+        }
+        let specs = view.services().flat_map(|it| &it.spec.endpoint);
+        let mut asked = BTreeSet::from_iter(specs.flat_map(|it| &it.ports).map(number));
+        if view.has_routes() {
+            asked.extend([HTTP_PORT, HTTPS_PORT].map(|port| (Protocol::Tcp, port)));
+        }
+        former.retain(|port| !asked.contains(&number(port)));
+        former
     }
 
     /// The new host endpoint addresses on a network, if they need to change.

@@ -6,7 +6,7 @@ use super::feed::Update;
 use super::io::Output;
 use super::members::{names, sends_from_host};
 use super::routing::upstreams;
-use super::{Leader, Step, recovery};
+use super::{Leader, Step, outdated, recovery};
 use model::network::{
     Fact, FactKey, HostEndpoint, MemberFact, PublishMode, ServiceFact, StandaloneContainer,
     TunnelKey,
@@ -596,9 +596,9 @@ fn service(source: &FactSource<'_>, service: &Service, network: &NetworkId) -> O
     let ports = service.endpoint.ports.iter();
     let ports = ports.filter(|port| match is_ingress {
         // A host-mode port matters only to its own host.
-        true => port.mode == PublishMode::Ingress,
+        true => port.mode == PublishMode::Ingress && !outdated::is_former(view, service, port),
         // Other containers may look up the service's named ports.
-        false => !port.name.is_empty(),
+        false => !port.name.is_empty() && !outdated::is_former(view, service, port),
     });
     Some(Fact::Service(Arc::new(ServiceFact {
         service: service.id.clone(),
@@ -623,6 +623,9 @@ fn service(source: &FactSource<'_>, service: &Service, network: &NetworkId) -> O
             false => Vec::new(),
         },
         expects_task: source.expected.contains(&service.id),
-        task_ports: Vec::new(),
+        task_ports: match is_ingress {
+            true => outdated::task_ports(view, service),
+            false => Vec::new(),
+        },
     })))
 }

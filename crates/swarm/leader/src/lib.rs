@@ -32,6 +32,7 @@ mod liveness;
 mod loops;
 mod members;
 pub mod notify;
+mod outdated;
 pub mod pacing;
 mod plan;
 pub mod providers;

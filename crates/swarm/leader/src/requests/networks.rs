@@ -286,8 +286,15 @@ pub(super) fn ports_are_free(
     for other in context.view.services().filter(|s| Some(&s.id) != service) {
         // The other service's requested ports may not be allocated yet.
         let requested = other.spec.endpoint.iter().flat_map(|e| &e.ports);
-        let taken = other.endpoint.ports.iter().chain(requested);
-        let mut taken = taken.filter(conflicts);
+        // The allocator frees a port of outdated tasks when another service asks for it.
+        let is_firm = |port: &&Port| !crate::outdated::is_former(context.view, other, port);
+        let allocated = other
+            .endpoint
+            .ports
+            .iter()
+            .filter(conflicts)
+            .filter(is_firm);
+        let mut taken = allocated.chain(requested.filter(conflicts));
         if let Some(port) = taken.find(|it| !crate::handover::may_share(own, spec, other, it)) {
             if !context.may_name(other) {
                 return invalid(format!(

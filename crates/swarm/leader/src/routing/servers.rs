@@ -43,7 +43,7 @@ impl Servers {
     fn read(&mut self, view: &Store, id: ServiceId) -> Vec<ServiceId> {
         let routes = view
             .service(&id)
-            .map(|it| it.routes_in_force().into_owned());
+            .map(|it| crate::outdated::routes(view, it).into_owned());
         let is = BTreeSet::from_iter(routes.into_iter().flatten().map(|route| HostAndPath {
             host: route.host,
             path: route.path,

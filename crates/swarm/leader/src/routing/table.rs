@@ -21,7 +21,8 @@ pub(super) struct Table {
 impl Table {
     pub(super) fn of(view: &Store) -> Table {
         let mut table = Table::default();
-        let services = view.routed_services();
+        let services = view.services();
+        let services = services.filter(|it| !crate::outdated::routes(view, it).is_empty());
         let services = services.map(|it| RoutingKey::Service(it.id.clone()));
         table.refresh(view, services.collect(), BTreeSet::new());
         table
@@ -161,7 +162,8 @@ fn find(view: &Store, key: &RoutingKey) -> Option<RoutingItem> {
         }
         RoutingKey::Service(id) => {
             let service = view.service(id)?;
-            let routes = Some(service.routes_in_force()).filter(|it| !it.is_empty())?;
+            let routes =
+                Some(crate::outdated::routes(view, service)).filter(|it| !it.is_empty())?;
             let tasks = service
                 .canary
                 .iter()

@@ -1,5 +1,6 @@
 //! The tasks that take a route's requests elsewhere than the route in force says, because their own spec differs.
 
+use crate::outdated;
 use model::route::{Route, Upstream};
 use model::routing::TaskUpstreams;
 use model::{Service, Task, TaskId};
@@ -9,8 +10,13 @@ use store::Store;
 
 /// The task's upstream for each of `routes`, if any differs.
 fn of_task(service: &Service, routes: &[Route], task: &Task) -> Option<Vec<Upstream>> {
-    let own = service.own_routes(task).filter(|own| **own != *routes)?;
-    let upstreams = Vec::from_iter(routes.iter().map(|it| it.upstream_among(&own)));
+    let own = service.own_routes(task).filter(|own| **own != *routes);
+    let upstream = |route: &Route| match &own {
+        _ if outdated::is_former_route(route) => outdated::upstream(service, task, route),
+        Some(own) => route.upstream_among(own),
+        None => route.upstream(),
+    };
+    let upstreams = Vec::from_iter(routes.iter().map(upstream));
     let usual = routes.iter().map(Route::upstream);
     (!usual.eq(upstreams.iter().copied())).then_some(upstreams)
 }
@@ -21,6 +27,9 @@ pub(crate) fn changed<'a>(
     old: Option<&Task>,
     new: Option<&Task>,
 ) -> Option<&'a Arc<Service>> {
+    if let Some(service) = outdated::changed(view, old, new) {
+        return Some(service);
+    }
     let [old, new] = [old, new].map(|task| task.filter(|it| it.may_run()));
     let task = old.xor(new)?;
     let service = view.service(&task.service)?;
@@ -34,7 +43,7 @@ pub(super) fn of_service(view: &Store, service: &Service, routes: &[Route]) -> V
     let mut versions = BTreeMap::new();
     let mut groups = BTreeMap::<Vec<Upstream>, Vec<TaskId>>::new();
     for task in view.tasks_of_service(&service.id).filter(|it| it.may_run()) {
-        let known = versions.entry(task.spec_version);
+        let known = versions.entry((task.spec_version, task.is_wanted()));
         if let Some(upstreams) = known.or_insert_with(|| of_task(service, routes, task)) {
             let tasks = groups.entry(upstreams.clone()).or_default();
             tasks.push(task.id.clone());
@@ -48,7 +57,7 @@ pub(super) fn of_service(view: &Store, service: &Service, routes: &[Route]) -> V
 pub(crate) fn ports(view: &Store, service: &Service) -> Vec<u16> {
     let mut ports = BTreeSet::from_iter(service.specs_in_use().flat_map(|it| it.routed_ports()));
     ports.extend(service.handover.lent_ports());
-    let routes = service.routes_in_force();
+    let routes = outdated::routes(view, service);
     if !routes.is_empty() {
         let others = of_service(view, service, &routes).into_iter();
         ports.extend(others.flat_map(|it| it.upstreams).map(|it| it.port));

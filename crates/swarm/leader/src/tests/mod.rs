@@ -21,6 +21,7 @@ mod liveness;
 mod memory;
 mod moves;
 mod notify;
+mod outdated;
 mod pacing;
 mod plan;
 mod ports;
