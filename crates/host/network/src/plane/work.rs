@@ -36,7 +36,7 @@ use std::fs;
 use std::future::ready;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 
 /// The number of containers updated concurrently. Each briefly needs a thread, and the kernel serializes part of the
