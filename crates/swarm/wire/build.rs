@@ -106,8 +106,10 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 14] = [
+const FILES: [&str; 16] = [
     "log.proto",
+    "common.proto",
+    "containers.proto",
     "objects.proto",
     "cluster.proto",
     "providers.proto",
