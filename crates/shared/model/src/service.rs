@@ -4,6 +4,7 @@ mod phases;
 mod replaced;
 mod spec;
 
+pub use phases::{RECOVERY_LIMIT, SAVING_LIMIT};
 pub use replaced::Replaced;
 pub(crate) use spec::validate_additions;
 pub use spec::{HostWait, STOP_DELAY_LABEL, ServiceSpec};

@@ -5,6 +5,7 @@
 //! and the leader counts on that when it replaces the tasks of a host that is away.
 
 use engine::{ContainerView, DEFAULT_STOP_TIMEOUT, Engine, MountKind, Phase, StopError};
+use model::service::SAVING_LIMIT;
 use sandbox::activity::{self, Writes};
 use std::collections::BTreeSet;
 use std::io;
@@ -13,9 +14,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// The longest stop, which is enough for the last checkpoint of a large database. The leader's moves and backups wait
-/// as long (`leader::volumes::moves::stop_limit`).
-const LONGEST_STOP: Duration = Duration::from_secs(5 * 60);
 /// How long after its last write a container is killed. A program gets the same time for its exit as any other.
 const QUIET_LIMIT: Duration = DEFAULT_STOP_TIMEOUT;
 /// When the container is first looked at. Most have exited by then.
@@ -62,7 +60,7 @@ async fn grace(
     mut has_hurry: watch::Receiver<bool>,
 ) {
     let plain_end = Instant::now() + DEFAULT_STOP_TIMEOUT;
-    let saving = timeout(LONGEST_STOP, until_idle(&engine, &id, observer, plain_end));
+    let saving = timeout(SAVING_LIMIT, until_idle(&engine, &id, observer, plain_end));
     tokio::select! {
         ended = saving => if let Ok(Err(error)) = ended {
             tracing::warn!(container = id, %error, "cannot tell whether the container is saving its data");

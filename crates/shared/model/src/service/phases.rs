@@ -7,6 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How long the first attempt of a task with data may fail its health check, from its container's start. Most recoveries take
+/// seconds, and large ones minutes.
+pub const RECOVERY_LIMIT: Duration = Duration::from_secs(10 * 60);
+/// How long a task without a grace period may save its data, which is enough for the last checkpoint of a large database.
+pub const SAVING_LIMIT: Duration = Duration::from_secs(5 * 60);
+
 /// A task that exits with 0 after a longer time is taken for a server that has stopped.
 const LONGEST_STEP: Duration = Duration::from_secs(3600);
 

@@ -3,18 +3,17 @@
 
 use super::entry::Entry;
 use model::assignment::AssignedTask;
+use model::service::RECOVERY_LIMIT;
 use model::{ServiceId, TaskId, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The time of the first attempt, from its container's start. Most recoveries take seconds, and large ones minutes.
-const FIRST: Duration = Duration::from_secs(10 * 60);
 /// The doublings that lead to nearly two days. No recovery that takes longer goes without an operator.
 const MAX_DOUBLINGS: u32 = 8;
 
 /// The time for a task after this many failed attempts.
 pub(super) fn after(attempts: u32) -> Duration {
-    FIRST * (1 << attempts.min(MAX_DOUBLINGS))
+    RECOVERY_LIMIT * (1 << attempts.min(MAX_DOUBLINGS))
 }
 
 /// The attempts that have used up their time, for each slot that has had no healthy task on this node since.

@@ -14,7 +14,8 @@ const MAX_REJECTIONS: usize = 2;
 
 /// How long a node lets the first attempt of a task with data fail its health check (`agent::worker::patience`), and a
 /// minute for its stop.
-const SPARED_LIMIT: Duration = Duration::from_secs(11 * 60);
+const SPARED_LIMIT: Duration =
+    model::service::RECOVERY_LIMIT.saturating_add(Duration::from_secs(60));
 
 /// Whether the task can write to a volume or a bind mount.
 pub(crate) fn has_data(task: &Task) -> bool {

@@ -1,8 +1,9 @@
 //! Backups with `mode=stop`: the tasks stop for the snapshot, and always start again.
 
 use super::*;
-use crate::volumes::moves::{PAUSE_LIMIT, SAVING_LIMIT};
+use crate::volumes::moves::PAUSE_LIMIT;
 use model::Availability;
+use model::service::SAVING_LIMIT;
 use model::task::{RestartCondition, RestartPolicy};
 
 /// A run for two volumes that is being prepared. The service's policy restarts no task.

@@ -14,6 +14,7 @@ pub(crate) use orders::{orders, report};
 use crate::starts::watch;
 use model::container::MountKind;
 use model::node::Away;
+use model::service::SAVING_LIMIT;
 use model::service::UpdateState;
 use model::volume::moves::{Fault, Move, MoveChange, Phase};
 use model::{
@@ -30,9 +31,6 @@ pub const MOVES_PER_NODE: usize = 2;
 pub const PAUSE_LIMIT: Duration = Duration::from_secs(60);
 /// How long the first pass may go without progress. It includes the pull of an image, and nodes notice stalls earlier.
 const COPY_LIMIT: Duration = Duration::from_secs(30 * 60);
-
-/// How long a node lets a task without a grace period save its data (`executor::stopping`).
-pub(crate) const SAVING_LIMIT: Duration = Duration::from_secs(5 * 60);
 
 /// How long a task whose volume is paused may take to stop, beyond [`PAUSE_LIMIT`].
 pub(crate) fn stop_limit(task: &Task) -> Duration {
