@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Only its first start is quick. The shell is the first process, so it ignores SIGTERM.
 const SLOW_SERVER: &str = "[ -e /data/index.html ] && sleep 3; echo hello >/data/index.html; httpd -f -p 8000 -h /data; :";
 
-fn ask(address: SocketAddr) -> Result<()> {
+pub(super) fn ask(address: SocketAddr) -> Result<()> {
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.write_all(b"GET / HTTP/1.0\r\nHost: shop.test\r\n\r\n")?;
@@ -29,7 +29,7 @@ fn ask(address: SocketAddr) -> Result<()> {
 }
 
 /// Sends requests until `is_over`, and returns the longest time that one took. Fails if any has failed.
-fn visit(address: SocketAddr, is_over: &AtomicBool) -> Result<Duration> {
+pub(super) fn visit(address: SocketAddr, is_over: &AtomicBool) -> Result<Duration> {
     let outcomes = std::thread::scope(|scope| {
         let mut requests = Vec::new();
         while !is_over.load(Ordering::Relaxed) {

@@ -49,6 +49,7 @@ mod panels;
 mod pebble;
 mod pins;
 mod places;
+mod planned;
 mod postgres;
 mod predictions;
 mod protect;
