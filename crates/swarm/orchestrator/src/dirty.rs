@@ -114,7 +114,8 @@ fn only_placement_differs(a: &TaskSpec, b: &TaskSpec) -> bool {
     *a == with_other_placement
 }
 
-fn satisfies_constraints(spec: &TaskSpec, node: &Node) -> bool {
+/// Whether `node` meets the constraints of the template.
+pub fn satisfies_constraints(spec: &TaskSpec, node: &Node) -> bool {
     let expressions = spec.placement.as_ref().map_or(&[][..], |p| &p.constraints);
     constraint::parse_all(expressions).is_ok_and(|all| all.iter().all(|c| c.matches(node)))
 }

@@ -6,6 +6,7 @@
 
 use crate::plan::ServicePlan;
 use model::node::DrainConfig;
+use model::reboot::Step;
 use model::service::UpdateOrder;
 use model::{
     Availability, DesiredState, Mode, Node, NodeId, NodeState, Service, SlotKey, Task, TaskState,
@@ -48,13 +49,19 @@ pub(crate) fn is_worth_keeping(service: &Service, task: &Task) -> bool {
     task.status.state == TaskState::Running && matches!(service.spec.mode, Mode::Replicated { .. })
 }
 
+/// Whether a reboot has passed its checks and moves. An operator may have drained the node before.
+fn is_drained_for_reboot(view: &Store, node: &Node) -> bool {
+    let current = view.reboots().current();
+    current.is_some_and(|(run, host)| host.node == node.id && run.step >= Step::Draining)
+}
+
 /// Whether a task on a drained node waits for its turn, rather than stop at once.
 pub(crate) fn leaves_in_turn(view: &Store, service: &Service, node: &Node, task: &Task) -> bool {
     match view.claims_held_by(task).is_empty() {
         true => node.spec.drain.is_some() || is_worth_keeping(service, task),
         // It runs until its volume moves. A reboot has moved the volumes that it can, and has accepted the pause of the others.
         false => {
-            is_worth_keeping(service, task) && !evicts(node) && !view.is_being_rebooted(&node.id)
+            is_worth_keeping(service, task) && !evicts(node) && !is_drained_for_reboot(view, node)
         }
     }
 }

@@ -42,6 +42,15 @@ fn the_snapshot_waits_until_the_tasks_have_stopped() {
 }
 
 #[test]
+fn a_task_that_stays_on_a_drained_node_is_not_stopped() {
+    let (mut h, id) = preparing();
+    h.set_availability("a", model::Availability::Drain);
+    h.tell_backup("data", at(Phase::Stopping, 0));
+    h.advance(PAUSE_LIMIT);
+    assert_eq!(h.placements(&id), "a:1");
+}
+
+#[test]
 fn stopped_tasks_start_again_however_the_pause_ends() {
     let ends: [fn(&mut Harness); 7] = [
         |h| assert!(h.tell_backup("data", at(Phase::Saving, 0))),

@@ -6,7 +6,7 @@ use super::starts::is_requested;
 use super::{Decided, active_destination};
 use crate::volumes::moves::{PAUSE_LIMIT, must_keep_running, stop_limit};
 use model::volume::backup::{Phase, Progress, Run, RunError, VolumeBackupChange};
-use model::{BackupRunId, Claim, DesiredState, NodeState, Task, Timestamp};
+use model::{Availability, BackupRunId, Claim, DesiredState, NodeState, Task, Timestamp};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -67,6 +67,15 @@ pub(super) fn cannot_stop(view: &Store, claims: &[&Claim]) -> Option<String> {
         let (service, name) = (view.service(&task.service)?, &task.service_name);
         if task.desired == DesiredState::Complete {
             return Some(format!("job {name} would start again from the beginning"));
+        }
+        // Such a task runs only because it cannot move.
+        let must_leave = node.spec.availability == Availability::Drain
+            || !orchestrator::dirty::satisfies_constraints(&service.spec.task, node);
+        if task.is_wanted() && must_leave {
+            let host = node.hostname();
+            return Some(format!(
+                "service {name} could not restart after the snapshot, because {host} is drained or no longer meets its constraints"
+            ));
         }
         (task.is_wanted() && service.held_back().is_some()).then(|| {
             format!("service {name} starts no new task, because its spec is too large: see 'starling info'")
