@@ -342,21 +342,31 @@ impl Group<'_> {
             + waited.map_or(Duration::ZERO, |at| {
                 at.since(since).min(orchestrator::START_WAIT)
             });
+        // The others may crash for as long as a task with data recovers.
+        let with_data = tasks.iter().filter(|task| watch::has_data(task));
+        let recovered = with_data.filter_map(|task| task.start_time).max();
+        let limit = limit
+            + recovered
+                .unwrap_or_default()
+                .saturating_sub(orchestrator::START_WAIT);
         tasks.retain(|task| watch::is_awaited(task));
-        let failed = tasks
-            .iter()
-            .find_map(|task| Some((task, watch::failure(view, task, (since, limit), now)?)));
         // A task that its health check spares fails only later, and the move must then still be undone.
-        let spared = tasks.iter().filter(|task| {
+        let is_spared = |task: &Task| {
             task.awaits_checks()
                 && watch::has_data(task)
                 && !task.status.error.is_empty()
                 && !task.is_out_of_reach()
-        });
+        };
+        let spared = tasks.iter().filter(|task| is_spared(task));
         let spared = spared
             .map(|task| watch::spared_until(task).since(since))
             .max();
-        let limit = limit.max(spared.unwrap_or_default().min(watch::LONGEST_LIMIT));
+        let longer = limit.max(spared.unwrap_or_default().min(watch::LONGEST_LIMIT));
+        let failed = tasks.iter().find_map(|task| {
+            let limit = if is_spared(task) { limit } else { longer };
+            Some((task, watch::failure(view, task, (since, limit), now)?))
+        });
+        let limit = longer;
         match (failed, tasks.first()) {
             (Some((task, error)), _) => {
                 match undo::begin(view, self.claims[0], task, &error, now, ids) {
