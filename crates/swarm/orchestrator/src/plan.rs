@@ -210,7 +210,7 @@ impl<'a> ServicePlan<'a> {
                     start_after: task.start_after,
                     dirty: match difference {
                         Difference::None => false,
-                        // If the node has changed instead, the task's move is no update.
+                        // If the node has changed instead, the task moves without an update.
                         Difference::Placement => {
                             misfit.is_none() && !node.is_some_and(|node| needs.allow(node))
                         }

@@ -83,6 +83,11 @@ fn take_turn(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>, budget: &Budget,
         return;
     }
     let evicts = budget.step() == Step::Eviction;
+    // It cannot keep its own spec, and must not stop for one that has failed.
+    let is_outdated = |m: &Member| m.is_leaving() && m.is_running() && m.dirty;
+    if takes_out && !evicts && updater::is_paused(plan) && members.iter().any(is_outdated) {
+        return;
+    }
     let Some(new) = members.iter().position(|m| m.is_wanted() && !m.is_stale()) else {
         let kept = predecessor_to_keep(plan, members).filter(|_| takes_out && !evicts);
         if drain::take_turn(plan, slot) {

@@ -32,7 +32,7 @@ impl Step {
         let is_dirty = wanted().any(|m| m.dirty);
         match members.iter().find(|m| m.is_leaving()) {
             Some(old) if plan.node(old).is_some_and(|it| drain::evicts(it)) => Step::Eviction,
-            Some(old) if old.dirty => Step::MoveWithUpdate,
+            Some(old) if old.dirty && !updater::is_paused(plan) => Step::MoveWithUpdate,
             Some(_) => Step::Move,
             None if !is_dirty && wanted().any(Member::is_marked) => Step::Restart,
             None => Step::Update,

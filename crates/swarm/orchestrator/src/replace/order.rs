@@ -21,7 +21,11 @@ pub(crate) struct Order {
 pub(crate) fn of(plan: &ServicePlan<'_>, slot: &SlotKey) -> Order {
     let members = &plan.slots[slot];
     let given = of_drain(plan, members).or_else(|| after_reboot(plan, members));
-    let given = given.or_else(|| written(plan));
+    let given = given.or_else(|| match (written(plan), of_earlier_spec(plan, slot)) {
+        (Some(UpdateOrder::StopFirst), _) => Some(UpdateOrder::StopFirst),
+        (own, None | Some(Some(UpdateOrder::StartFirst))) => own,
+        (_, Some(earlier)) => earlier,
+    });
     Order {
         order: given.unwrap_or_else(|| choose(plan, slot, members)),
         is_chosen: given.is_none(),
@@ -41,6 +45,22 @@ pub(crate) fn written(plan: &ServicePlan<'_>) -> Option<UpdateOrder> {
     (updater::config(plan).order)
         .or(of_update)
         .or(given_up.filter(|it| *it == UpdateOrder::StopFirst))
+}
+
+/// For a task that leaves its node and keeps an earlier spec, the order that this one sets. The service's spec cannot
+/// allow a second task of that. If the history no longer has the spec, it may have been stop-first.
+fn of_earlier_spec(plan: &ServicePlan<'_>, slot: &SlotKey) -> Option<Option<UpdateOrder>> {
+    let old = plan.slots[slot].iter().find(|m| m.is_leaving())?;
+    let task = old.task.as_deref()?;
+    if plan.version_of(slot) == plan.service.spec_version {
+        return None;
+    }
+    let mut revisions = plan.service.history.iter().map(|it| &*it.spec);
+    let spec = match plan.is_stable(slot) {
+        true => Some(plan.spec_of(slot)),
+        false => revisions.rfind(|spec| spec.task == task.spec),
+    };
+    Some(spec.map_or(Some(UpdateOrder::StopFirst), |it| it.update_config().order))
 }
 
 /// The order that a drain sets for a task that leaves its node.

@@ -330,6 +330,39 @@ fn a_drain_beside_a_paused_update_keeps_the_spec_that_works() {
 }
 
 #[test]
+fn a_task_that_keeps_its_spec_also_keeps_its_written_order() {
+    for (next, canaries) in [("bad", 0), ("new", 1)] {
+        let mut world = on_one_node(stop_first);
+        world.update(|s| {
+            image(s, next);
+            (s.update, s.update_canary) = (None, canaries);
+        });
+        world.advance(60 * SECOND);
+        world.watch();
+        world.drain_without_options("n1");
+        assert_eq!(
+            (world.on("n1"), world.fewest_running),
+            (0, Some(3)),
+            "{next}"
+        );
+    }
+}
+
+#[test]
+fn a_task_that_cannot_keep_its_spec_does_not_stop_for_one_that_has_failed() {
+    let mut world = on_one_node(stop_first);
+    world.update(|s| {
+        image(s, "bad");
+        bind(s, true);
+    });
+    world.drain_without_options("n1");
+    world.advance(3600 * SECOND);
+    assert_eq!(world.on("n1"), 3);
+    world.drain("n1", 0, UpdateOrder::StopFirst);
+    assert_eq!(world.on("n1"), 0);
+}
+
+#[test]
 fn jobs_and_global_tasks_leave_a_drained_node_at_once() {
     let job = Mode::ReplicatedJob {
         max_concurrent: Some(2),

@@ -142,6 +142,19 @@ fn an_update_fails_after_ten_minutes_unless_a_task_with_data_is_starting() {
 }
 
 #[test]
+fn a_task_that_becomes_unready_on_trial_fails_its_update_at_the_deadline() {
+    let mut world = World::with_details(NODES, None);
+    world.create(1, |_| {});
+    world.update(|s| image(s, "new"));
+    let (id, mut status) = (world.live(1).id.clone(), world.live(1).status.clone());
+    status.unready = true;
+    world.commit(vec![model::Change::SetTaskStatus { id, status }]);
+    world.settle();
+    world.advance(11 * MINUTE);
+    assert_eq!(world.update_state(), Some(UpdateState::Paused));
+}
+
+#[test]
 fn the_default_deadline_leaves_a_task_its_grace_period() {
     let mut world = World::with_details(NODES, None);
     world.create(1, |s| {

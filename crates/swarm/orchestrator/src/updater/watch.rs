@@ -198,7 +198,10 @@ fn overdue(
         .map(|(since, task)| (since, task.clone()))
         .collect();
     let outdated = outdated_slots(plan).len();
-    if waiting.is_empty() && outdated == 0 {
+    let mut members = plan.slots.values().flatten();
+    let has_new_task = members.any(|m| m.is_wanted() && m.current && m.is_running());
+    let is_on_trial = has_new_task && trial::is_open(plan);
+    if waiting.is_empty() && outdated == 0 && !is_on_trial {
         return None;
     }
     let mut pauses = config.delay + plan.service.spec.stop_delay.unwrap_or_default();
@@ -232,8 +235,12 @@ fn overdue(
     let with_reason = |(_, t): &&(Timestamp, Arc<Task>)| !t.status.error.is_empty();
     let reported = waiting.iter().find(with_reason).or(waiting.first());
     let Some((_, task)) = reported else {
-        let text = format!("no progress for {waited}: {outdated} tasks are still to be replaced");
-        return Some(text);
+        return Some(match is_on_trial {
+            true => {
+                format!("no progress for {waited}: no new task has served throughout its trial")
+            }
+            false => format!("no progress for {waited}: {outdated} tasks are still to be replaced"),
+        });
     };
     let state = task.status.state.name().to_uppercase();
     let reason = match (task.status.error.as_str(), task.status.message.as_str()) {
