@@ -14,8 +14,11 @@ use clap::Args;
 use client::{Error, Result};
 use console::confirm::confirmed;
 use console::session::{Session, object};
+use std::time::{Duration, Instant};
 
 const FORCE: (&str, &str) = ("force", "1");
+/// How long no task may leave the node before the rest are evicted. A successor has a minute to listen.
+const MOVE_LIMIT: Duration = Duration::from_secs(90);
 const DISK_WARNING: &str = "its disk is deleted, with all images and volumes";
 
 #[derive(Debug, Clone, Args)]
@@ -346,11 +349,12 @@ async fn take_out(
     // A drain stops tasks, so it starts only if the demotion can follow.
     let spare = async || check_quorum(&manager.nodes().await?, id);
     progress.until("the quorum holds without it", spare).await?;
+    let mut fewest = (usize::MAX, Instant::now());
     let drain = async || {
         let node = change(&manager, id, |spec| spec.availability = "drain".into()).await?;
         // The tasks of a silent node never report their end.
         if own.as_deref().is_some_and(Daemon::is_member) && node.status.state != "down" {
-            check_no_tasks(&manager, id).await?;
+            check_no_tasks(&manager, id, &mut fewest).await?;
             images::check_copied(&manager, id).await?;
         }
         Ok(is_manager(&node))
@@ -411,10 +415,14 @@ async fn tasks_of(manager: &Daemon, filter: &str, values: &[&str]) -> Result<Vec
     manager.client.get("/tasks", &[("filters", &filters)]).await
 }
 
-/// Evicts the node's tasks once only those are left that no other node takes, because the machine goes away anyway.
-async fn check_no_tasks(manager: &Daemon, id: &str) -> Result<()> {
+/// Evicts the node's tasks once only those are left that no other node takes, or none has left for a while, because the
+/// machine goes away anyway. `fewest` has the fewest tasks so far, and since when.
+async fn check_no_tasks(manager: &Daemon, id: &str, fewest: &mut (usize, Instant)) -> Result<()> {
     let mut left = tasks_of(manager, "node", &[id]).await?;
     left.retain(|task| !ended(&task.status.state));
+    if left.len() < fewest.0 {
+        *fewest = (left.len(), Instant::now());
+    }
     if !left.is_empty() {
         let waiting = tasks_of(manager, "desired-state", &["ready", "running"]).await?;
         let stays = |old: &Task| {
@@ -424,7 +432,7 @@ async fn check_no_tasks(manager: &Daemon, id: &str) -> Result<()> {
                     && !new.status.err.is_empty()
             })
         };
-        if left.iter().all(stays) {
+        if left.iter().all(stays) || fewest.1.elapsed() >= MOVE_LIMIT {
             let evict = |spec: &mut NodeSpec| {
                 spec.starling.get_or_insert_default().drain = Change::Set(Drain {
                     parallelism: 0,

@@ -47,6 +47,8 @@ named! {
         Volume = "volume",
         /// The task starts when its restart delay ends.
         RestartDelay = "restart-delay",
+        /// Clients could not reach the task in time.
+        OutOfReach = "out-of-reach",
     }
 
     /// What a note says about the image of a service.

@@ -10,6 +10,9 @@ pub fn waits_for(view: &Store, task: &Task, now: Timestamp) -> Option<Reason> {
     if node.is_some_and(|node| node.status.state == NodeState::Down) && task.may_run() {
         return (!view.claims_held_by(task).is_empty()).then_some(Reason::Volume);
     }
+    if task.is_out_of_reach() {
+        return Some(Reason::OutOfReach);
+    }
     if task.status.error.is_empty() {
         let is_delayed = task.desired == DesiredState::Ready
             && !task.status.state.is_terminal()

@@ -3,6 +3,7 @@
 use crate::{GRACE, Kind, since, volumes};
 use model::problem::Problem;
 use model::reason::released::without_task_prefix;
+use model::task::ReplaceReason;
 use model::{Availability, Service, Task, TaskState, Timestamp};
 use std::sync::Arc;
 use store::Store;
@@ -31,7 +32,10 @@ fn of_slot(
     // The leader takes a moment to begin the move of a volume that has standbys.
     let may_move = claims.iter().any(|claim| claim.standbys.is_some())
         && now.since(new.meta.created_at) <= GRACE;
-    if is_moving || may_move || (!is_drained && (is_updating || old.replace.is_some())) {
+    if is_moving
+        || may_move
+        || (!is_drained && (is_updating || old.replace == Some(ReplaceReason::Rebalance)))
+    {
         return None;
     }
     let has_failed =

@@ -226,7 +226,8 @@ impl<'a> Placer<'a> {
         let lacks_memory = filled.shortfall(origin.weight) > 0;
         if lacks_memory && asked.memory_bytes <= 0 {
             let used = || size(origin.weight);
-            if origin.overlaps && !origin.is_displaced {
+            let order = || view.service(&task.service)?.spec.update_config().order;
+            if origin.overlaps && (!origin.is_displaced || order().is_some()) {
                 return Err(format!(
                     "no suitable node (insufficient memory): it has used {}, and no host has that beside the old task; the order stop-first needs less",
                     used()

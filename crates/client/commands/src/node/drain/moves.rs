@@ -21,6 +21,8 @@ pub(super) struct Move {
     has_successor: bool,
     /// Since when its successor has had no node.
     pub(super) unplaced_since: Option<Instant>,
+    /// Since when it has waited for its turn.
+    pub(super) queued_since: Option<Instant>,
     /// The IDs of its failed successors, which a short task history forgets.
     failures: BTreeSet<String>,
     /// How many of them the first look found.
@@ -53,6 +55,7 @@ impl Move {
             task,
             has_successor,
             unplaced_since: None,
+            queued_since: None,
             failures: BTreeSet::new(),
             earlier_failures: None,
         }
@@ -83,12 +86,20 @@ impl Move {
         let earlier_failures = *self.earlier_failures.get_or_insert(self.failures.len());
         let unplaced =
             successor.filter(|it| it.status.state == "pending" && !it.status.err.is_empty());
+        let has_no_turn = successor.is_none() && here.is_some_and(is_wanted);
+        self.queued_since = has_no_turn.then(|| self.queued_since.unwrap_or(now));
         self.unplaced_since = unplaced.map(|_| self.unplaced_since.unwrap_or(now));
 
         if let Some((other, since)) = unplaced.zip(self.unplaced_since)
             && now.duration_since(since) >= NO_NODE_LIMIT
         {
             return Progress::Stuck(format!("its successor has no node: {}", other.status.err));
+        }
+        if let Some(other) = successor.filter(|it| it.status.reason == Reason::OutOfReach.name()) {
+            return Progress::Stuck(format!(
+                "clients cannot reach its successor: {}",
+                other.status.err
+            ));
         }
         let serves = |it: &&Task| matches!(it.status.state.as_str(), "running" | "complete");
         if let Some(last) = failed().max_by_key(|it| it.created_at)

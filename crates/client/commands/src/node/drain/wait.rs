@@ -5,11 +5,12 @@ use crate::resolver::Resolver;
 use crate::tasks::{slot, slot_name};
 use crate::volume::claims;
 use api_types::Filters;
+use api_types::service::Service;
 use api_types::swarm::Node;
 use api_types::task::{Task, ended};
 use client::{Error, Result};
 use console::progress_lines::ProgressLines;
-use console::session::Session;
+use console::session::{Session, object};
 use console::wait::poll;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -119,11 +120,28 @@ async fn look(
     services.remove("");
     let all = tasks_of(session, &Vec::from_iter(services)).await?;
     let (mut waiting, mut stuck) = (Vec::new(), Vec::new());
-    for (name, one) in moves {
+    for (name, one) in &mut *moves {
         match one.look(left, &all, now) {
             Progress::Done => {}
             Progress::Waits(text) => waiting.push((name.clone(), text)),
             Progress::Stuck(text) => stuck.push((name.clone(), text)),
+        }
+    }
+    // Nothing moves, so these tasks wait for something else than one another.
+    let is_queued = |it: &Line| {
+        moves[&it.0]
+            .queued_since
+            .is_some_and(|at| at.elapsed() >= NO_NODE_LIMIT)
+    };
+    if waiting.iter().all(is_queued)
+        && let Some((name, _)) = waiting.first()
+    {
+        let path = object("/services", &moves[name].task.service_id, "")?;
+        let service: Service = session.client.get(&path, &[]).await?;
+        let state = service.update_status.map(|status| status.state);
+        if matches!(state.as_deref(), Some("paused" | "rollback_paused")) {
+            let why = "its successor would get the spec of a paused update: roll that back";
+            stuck.push((name.clone(), why.into()));
         }
     }
     Ok((waiting, stuck))
