@@ -18,7 +18,7 @@ fn create(manager: &Host, name: &str, flags: &str, script: &str) -> Result<()> {
 }
 
 #[test]
-fn a_displaced_task_waits_instead_of_getting_a_database_killed() -> Result<()> {
+fn a_weight_keeps_a_task_in_place_and_a_displaced_one_gets_no_database_killed() -> Result<()> {
     let story = Story::begin("full hosts");
     let cluster = Cluster::builder().workers(2).memory(700).start()?;
     let [m1, w2] = ["m1", "w2"].map(|name| cluster.host(name));
@@ -38,20 +38,19 @@ fn a_displaced_task_waits_instead_of_getting_a_database_killed() -> Result<()> {
             "starling swarm doctor || true",
             "the tasks would not fit on the other host",
         )?;
-        soon("starling swarm what-if w2", "insufficient memory")?;
+        soon("starling swarm what-if w2", "w1 would lack")?;
         refuses(
             m1,
             "starling swarm what-if --strict w2",
             "add memory or a host",
         )
     })?;
-    story.step("the task of a lost host waits", || {
-        w2.crash()?;
-        soon("starling service ps --no-trunc app", "insufficient memory")?;
-        database_lives().map(drop)
+    story.step("a drain keeps the task in place", || {
+        refuses(m1, "starling node drain --wait w2", "insufficient memory")?;
+        sh(m1, "starling service exec app pidof dd").map(drop)
     })?;
-    story.step("if it is started anyway, the kernel kills it and not the larger database", || {
-        sh(m1, "starling service update -d --force app")?;
+    story.step("after the host's loss it starts anyway, and the kernel kills it and not the larger database", || {
+        w2.crash()?;
         soon("starling swarm doctor || true", "w1 has run out of memory, and its kernel has killed a process of app; most is used by db")?;
         database_lives().map(drop)
     })?;
