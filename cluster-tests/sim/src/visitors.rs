@@ -1,8 +1,10 @@
 //! What a script's `watch` demands of a service after every event, judged by the processes on the hosts.
 
+use super::FIRST_HOSTS;
 use super::host::Container;
 use super::world::World;
 use agent::worker::Health;
+use model::network::Fact;
 use model::service::UpdateState;
 use model::{Service, Timestamp};
 use std::collections::BTreeSet;
@@ -69,12 +71,43 @@ impl Watch {
         if self.is_visited && self.gap.is_some_and(|since| world.now > since + QUEUE_TIME) {
             return Err("no task has served for longer than requests wait".into());
         }
+        if self.is_visited {
+            (0..FIRST_HOSTS).try_for_each(|host| visit(world, host, service))?;
+        }
         let state = service.update_status.as_ref().map(|status| status.state);
         let is_rejected = self.rejected.as_ref() == Some(&service.spec.task.container.image);
         match is_rejected && state == Some(UpdateState::Completed) {
             true => Err("a release that fails is called a success".into()),
             false => Ok(()),
         }
+    }
+}
+
+/// Whether a connection to the service's port on this host would reach a healthy task, or wait for one.
+fn visit(world: &World, host: usize, service: &Service) -> Result<(), String> {
+    let (mut serves, mut waits) = (false, false);
+    for fact in world.hosts[host].facts.values() {
+        match fact {
+            Fact::Service(fact) if fact.service == service.id => waits |= fact.expects_task,
+            Fact::Member(member) if member.service == service.id && member.serves => {
+                let mut found = world
+                    .hosts
+                    .iter()
+                    .filter_map(|it| it.containers.get(&member.task));
+                if !found.any(|it| it.is_running() && is_healthy(it)) {
+                    return Err(format!(
+                        "host {host} sends visitors to {}, which does not serve",
+                        member.task
+                    ));
+                }
+                serves = true;
+            }
+            _ => {}
+        }
+    }
+    match serves || waits {
+        true => Ok(()),
+        false => Err(format!("host {host} refuses visitors")),
     }
 }
 
