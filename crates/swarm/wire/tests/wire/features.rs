@@ -86,7 +86,7 @@ fn evidence(feature: Feature) -> &'static str {
         Relocations => "Change.explain_failover ",
         SpareCopies => "MoveLeftover.spare ",
         StartTimes => "Task.start_time ",
-        UnsetOrders | CopiedTasks => "UpdateConfig.is_order_unset ",
+        UnsetOrders | CopiedTasks | Queues | FormerPorts => "UpdateConfig.is_order_unset ",
         ContainerDetails => "ContainerStatus.details ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
