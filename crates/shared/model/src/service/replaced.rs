@@ -1,7 +1,7 @@
 //! Which published ports and routes stay open for the tasks of an earlier spec.
 //!
 //! One that a later spec replaces stays as long as those tasks, because the replacement may never get a task. One that is
-//! only removed closes at once, and so does a port that would bypass the restrictions of its replacement.
+//! only removed closes at once, and so does one that would bypass the restrictions of its replacement or its target.
 
 use crate::network::{Port, Protocol, PublishMode};
 use crate::route::Route;
@@ -69,7 +69,8 @@ fn replaced<'a>(old: &'a ServiceSpec, new: &ServiceSpec) -> Replaced<'a> {
             let has_protocol = |it: &&Way<'_>| it.target().0 == way.target().0;
             heirs.extend(elsewhere.iter().filter(has_protocol));
         }
-        if heirs.is_empty() || heirs.iter().any(|it| it.is_restricted()) {
+        let is_bypass = ways(new).any(|it| is_heir(&it) && it.is_restricted());
+        if is_bypass || heirs.is_empty() || heirs.iter().any(|it| it.is_restricted()) {
             continue;
         }
         let has_port = heirs.iter().any(|it| matches!(it, Way::Port(_)));
@@ -177,6 +178,9 @@ mod tests {
             ("81:1", "http://a.b,port=2", "81:1"),
             ("81:1", "http://a.b,port=1,auth=u", ""),
             ("81:1", "http://a.b,port=2,allow=192.0.2.0/24", ""),
+            ("81:1 http://a.b,port=1", "http://a.b,port=1,auth=u 89:9", ""),
+            ("81:1 http://a.b,port=2", "http://a.b,port=2,auth=u 89:9", "81:1"),
+            ("http://a.b,port=1 http://c.d,port=1", "http://a.b,port=1,auth=u 89:9", ""),
             ("81:1", "http://a.b,redirect=http://c.d", ""),
             ("http://a.b,port=1,auth=u", "81:1", "http://a.b,port=1,auth=u"),
             ("http://a.b,port=1", "http://c.d,port=1", ""),
