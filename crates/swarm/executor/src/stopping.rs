@@ -32,7 +32,6 @@ pub(crate) async fn stop(
         !it.read_only && matches!(it.kind, MountKind::Volume(_) | MountKind::Bind { .. })
     });
     let mounts = Vec::from_iter(mounts.map(|it| it.target.clone()));
-    // A program may remove its handler when the signal comes, so this is read before.
     let signal = record.process.stop_signal;
     let handles = move || activity::handles_signal(pid, signal);
     let may_save = record.config.stop_timeout.is_none()
@@ -44,6 +43,7 @@ pub(crate) async fn stop(
     }
     let observer = Observer {
         pid,
+        signal,
         mounts,
         writes: None,
         clients: BTreeSet::new(),
@@ -77,6 +77,12 @@ async fn until_idle(
     plain_end: Instant,
 ) -> io::Result<()> {
     sleep(FIRST_LOOK).await;
+    // The handler of Node.js removes itself and raises the signal again. Process 1 ignores that, and just goes on.
+    let (pid, signal) = (observer.pid, observer.signal);
+    let handles = isolation::plain::blocking(move || activity::handles_signal(pid, signal));
+    if !timeout(QUIET_LIMIT, handles).await?? {
+        return Ok(());
+    }
     let mut end = plain_end;
     loop {
         let look = isolation::plain::blocking(move || observer.look().map(|seen| (seen, observer)));
@@ -98,6 +104,7 @@ async fn until_idle(
 
 struct Observer {
     pid: i32,
+    signal: i32,
     mounts: Vec<PathBuf>,
     writes: Option<Writes>,
     clients: BTreeSet<u64>,

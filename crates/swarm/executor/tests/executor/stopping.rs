@@ -55,6 +55,7 @@ async fn only_a_task_that_is_saving_its_data_gets_more_time() {
         .unwrap();
     let serves = format!("httpd -p {address}; {saves}");
     let ignores = "(for i in $(seq 40); do echo >>/data/file; sleep 0.5; done) & sleep 1000 & : >/ready; wait %1; exit 0";
+    let goes_on = saving("/data/file").replace("trap '", "trap 'trap - TERM; ");
     let written = Some(Duration::from_secs(1));
     let cases = [
         ("served", serves.as_str(), None, KILLED),
@@ -62,6 +63,7 @@ async fn only_a_task_that_is_saving_its_data_gets_more_time() {
         ("elsewhere", &saving("/file"), None, KILLED),
         ("written", &saves, written, KILLED),
         ("ignores", ignores, None, KILLED),
+        ("once", &goes_on, None, KILLED),
     ];
     let mut tasks = Vec::new();
     for (id, setup, grace, _) in cases {
