@@ -73,12 +73,19 @@ impl AwaitedPorts {
         let Some(known) = details(example) else {
             return AwaitedPorts::default();
         };
-        // Among replicas that elect one of them to serve, the others do not listen.
+        // Among replicas that elect one of them to serve, the others listen on side ports at most. Only the example's
+        // spec counts, because the example shows that it can open the required ports.
+        let mut required = AwaitedPorts::after(example, example, known, false).required;
+        required.extend(AwaitedPorts::after(task, example, known, false).required);
+        required.retain(|it| known.ports.contains(it));
+        let stands_by = |it: &ContainerDetails| {
+            it.ports.is_empty() || required.iter().any(|port| !it.ports.contains(port))
+        };
         let has_standby = running.iter().any(|it| {
             let age = it.running_at.map(|at| task.meta.created_at.since(at));
             Arc::ptr_eq(&it.spec, &example.spec)
                 && age.is_some_and(|age| age >= LISTEN_LIMIT)
-                && details(it).is_some_and(|it| it.ports.is_empty())
+                && details(it).is_some_and(stands_by)
         });
         let is_restart =
             (!last.may_run() || is_lost(last)) && is_same_program(&last.spec, &task.spec);

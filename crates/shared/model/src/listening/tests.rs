@@ -166,6 +166,25 @@ fn a_replica_that_may_become_a_standby_is_not_held_up() {
 }
 
 #[test]
+fn a_standby_may_listen_on_a_side_port() {
+    let earlier = [publishing(old(&[80, 90]), &[(8080, 80)])];
+    // The second release moves the port.
+    for target in [80, 81] {
+        let task = publishing(new("new", "v2"), &[(8080, target)]);
+        for (spec, ports, is_standby) in [
+            (&earlier[0].spec, &[90][..], true),
+            (&earlier[0].spec, &[80], false),
+            (&task.spec, &[90], false),
+        ] {
+            let mut sibling = listening(new("sibling", ""), ports, None);
+            sibling.spec = Arc::clone(spec);
+            let awaited = among(&earlier, &task, &[sibling]);
+            assert_eq!(awaited.is_optional, is_standby, "{target} {ports:?}");
+        }
+    }
+}
+
+#[test]
 fn side_ports_are_dispensable_and_ephemeral_ones_interchangeable() {
     let check = |awaited: &AwaitedPorts, open: &[u16], missing: &[u16], needed: &[u16]| {
         let found = awaited.missing(&open.iter().copied().collect());
