@@ -2,8 +2,7 @@
 
 use crate::driver::Event;
 use crate::executor::{Executor, Sockets};
-use crate::listeners::MAX_PORTS;
-use crate::worker::{Checks, Listeners, Outcome};
+use crate::worker::{Checks, Outcome};
 use futures_util::FutureExt;
 use model::TaskId;
 use model::listening::{AwaitedPorts, LISTEN_LIMIT};
@@ -59,9 +58,9 @@ pub(crate) async fn until_reached(
         match wait.take(&ports, waited, &open, is_alone) {
             Some(Outcome::Reached) => {
                 // The leader may compare the next slot's task with this one as soon as it runs.
-                let ports = open.into_iter().flatten().take(MAX_PORTS).collect();
-                let busiest = None;
-                tell(Outcome::Listens(Listeners { ports, busiest })).await;
+                let open = open.into_iter().flatten();
+                let awaited = Vec::from_iter(open.filter(|it| ports.ports.contains(it)));
+                tell(Outcome::Opened(awaited)).await;
                 break;
             }
             Some(outcome) if told.as_ref() != Some(&outcome) => {

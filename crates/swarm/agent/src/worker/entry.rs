@@ -5,6 +5,7 @@ use super::types::{
     Action, Checks, Existing, Exit, Failure, Health, Listeners, Outcome, SecretsAndConfigs,
     TaskRecord,
 };
+use crate::listeners::MAX_PORTS;
 use model::assignment::AssignedTask;
 use model::route::{self, stays_when_unhealthy};
 use model::secret_or_config::{self, SecretOrConfigKind};
@@ -340,6 +341,17 @@ impl Entry {
         }
     }
 
+    /// Only adds to what the watch of the ports has reported, because that watch does not repeat itself.
+    fn opened(&mut self, mut ports: Vec<u16>) {
+        let Some(known) = self.details() else { return };
+        let busiest = known.busiest_port;
+        ports.extend(&known.ports);
+        ports.sort_unstable();
+        ports.dedup();
+        ports.truncate(MAX_PORTS);
+        self.listens(Listeners { ports, busiest });
+    }
+
     fn awaits_reach(&self) -> bool {
         self.status.state == TaskState::Starting
             && self.container == Container::Running
@@ -420,6 +432,7 @@ impl Entry {
             Outcome::Checked(container) => self.checked(container, now),
             Outcome::Health(health) => self.health(health, now),
             Outcome::Listens(listeners) => self.listens(listeners),
+            Outcome::Opened(ports) => self.opened(ports),
             Outcome::Reached if self.awaits_reach() => {
                 let container = self.status.container.clone().unwrap_or_default();
                 self.running(container, now);

@@ -146,6 +146,8 @@ pub enum Outcome {
     Health(Health),
     /// Where the running container listens now.
     Listens(Listeners),
+    /// It listens on these awaited ports, which [`Outcome::Listens`] may not have told yet.
+    Opened(Vec<u16>),
     /// Clients can reach the container.
     Reached,
     /// They cannot yet.

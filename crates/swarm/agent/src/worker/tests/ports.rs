@@ -57,6 +57,21 @@ fn a_healthy_task_starts_until_it_listens_also_under_the_next_daemon() {
 }
 
 #[test]
+fn the_check_of_the_ports_keeps_what_their_watch_has_reported() {
+    let mut fixture = prepared(&[80]);
+    fixture.apply_outcome("a", Outcome::Started(container()));
+    let (ports, busiest) = (vec![90, 91], Some(90));
+    fixture.apply_outcome("a", Outcome::Listens(Listeners { ports, busiest }));
+    fixture.apply_outcome("a", Outcome::Opened(vec![80, 90]));
+    fixture.apply_outcome("a", Outcome::Reached);
+    let known = details(&fixture);
+    assert_eq!(
+        (known.ports, known.busiest_port),
+        (vec![80, 90, 91], busiest)
+    );
+}
+
+#[test]
 fn ports_are_reported_once_and_outlast_the_daemon_and_the_stop() {
     let mut fixture = prepared(&[]);
     fixture.apply_outcome("a", Outcome::Started(container()));
