@@ -11,6 +11,7 @@ use engine::contents::VolumeImport;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use model::control::{Found, Query, Selector, TaskSelector, Write};
+use model::service::SAVING_LIMIT;
 use model::volume::backup::MAX_PAUSE;
 use model::volume::copies::{VolumeCopy, chain, chain_after};
 use model::{Claim, Feature, Mark, Node, NodeState, volume::restore};
@@ -25,8 +26,9 @@ const CHAIN_HEADER: &str = "starling-chain";
 /// The header that tells a node that the volume was claimed on another node until now. Nodes up to 0.4.0 ignore it.
 const ARRIVES_HEADER: &str = "starling-claim-arrives";
 
-/// How long an export waits for writers that are stopping. It covers the grace periods that databases usually get.
-const STOP_LIMIT: Duration = Duration::from_secs(120);
+/// How long an export waits for writers that are stopping. It covers the longest stop without a written grace period,
+/// and a minute for the running requests before it and the report after it.
+const STOP_LIMIT: Duration = Duration::from_secs(SAVING_LIMIT.as_secs() + 60);
 /// The time between its looks at their tasks.
 const STOP_POLL: Duration = Duration::from_millis(200);
 
