@@ -50,7 +50,8 @@ struct Open {
 impl Queue {
     /// Begins the new ones of these gaps. Call this before the rules lose their members.
     pub(crate) async fn begin(&mut self, namespace: &Namespace, gaps: &Gaps) {
-        if self.open.is_none() && gaps.keys().any(|it| !self.failed_for.contains(it)) {
+        let has_new = || gaps.keys().any(|it| !self.failed_for.contains(it));
+        if self.open.is_none() && has_new() && !QueueTable::is_ruled_out() {
             match Open::new(namespace).await {
                 Ok(open) => self.open = Some(open),
                 Err(error) => {

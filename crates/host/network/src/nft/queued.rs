@@ -14,9 +14,62 @@ use super::table::{DisplayType, Hook, Kind, Table, Value};
 use super::{NftError, batch, family_of, octets};
 use crate::netlink::{Attributes, Socket};
 use std::net::IpAddr;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 const NAME: &str = "starling-queue";
 const PORTS: &str = "ports";
+/// How long a kernel without either expression is not asked again. An operator may install a module meanwhile.
+const RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
+
+/// It is shared by all namespaces, because each failing transaction is slow and makes the kernel look for a module.
+static SUPPORT: Mutex<Support> = Mutex::new(Support::Native);
+
+/// The expression with which the kernel can queue a packet, as far as is known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Support {
+    Native,
+    Iptables,
+    Neither { since: Instant },
+}
+
+impl Support {
+    fn is_ruled_out(self, now: Instant) -> bool {
+        matches!(self, Support::Neither { since } if now < since + RETRY_AFTER)
+    }
+
+    /// Calls `create` with the expressions that may work. Only the lack of one is remembered, since other errors may be
+    /// those of one namespace.
+    fn attempt<T>(
+        &mut self,
+        queue: u16,
+        mut create: impl FnMut(Attributes) -> Result<T, NftError>,
+    ) -> Result<T, NftError> {
+        let mut first = None;
+        if *self != Support::Iptables {
+            *self = Support::Native;
+            match create(enqueue(queue)) {
+                Ok(created) => return Ok(created),
+                Err(error) => first = Some(error),
+            }
+        }
+        let second = create(enqueue_as_iptables(queue));
+        if first.as_ref().is_none_or(is_lack) {
+            *self = match &second {
+                Err(error) if is_lack(error) => Support::Neither {
+                    since: Instant::now(),
+                },
+                _ => Support::Iptables,
+            };
+        }
+        second.map_err(|error| first.unwrap_or(error))
+    }
+}
+
+fn is_lack(error: &NftError) -> bool {
+    matches!(error, NftError::Refused { error, .. }
+        if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::EOPNOTSUPP)))
+}
 
 /// What a client connects to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +89,11 @@ pub(crate) struct QueueTable {
 }
 
 impl QueueTable {
+    /// Whether the kernel has lately lacked what such a table needs.
+    pub(crate) fn is_ruled_out() -> bool {
+        isolation::lock(&SUPPORT).is_ruled_out(Instant::now())
+    }
+
     /// Creates it without destinations, in the calling thread's network namespace.
     pub(crate) fn create(queue: u16) -> Result<QueueTable, NftError> {
         let socket = open()?;
@@ -43,8 +101,11 @@ impl QueueTable {
             let table = table(enqueue);
             exchange(&socket, &batch::create_owned(NAME, &table)).map(|()| table)
         };
-        let empty = create(enqueue(queue))
-            .or_else(|error| create(enqueue_as_iptables(queue)).map_err(|_| error))?;
+        // The lock is not held during the transactions, because asynchronous code takes it.
+        let mut support = *isolation::lock(&SUPPORT);
+        let created = support.attempt(queue, create);
+        *isolation::lock(&SUPPORT) = support;
+        let empty = created?;
         Ok(QueueTable {
             socket,
             written: empty.clone(),
@@ -118,4 +179,45 @@ fn table(enqueue: Attributes) -> Table {
         );
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io;
+
+    /// Makes an attempt whose transactions end with these error numbers, or with 0, and returns whether it succeeds.
+    fn attempt(support: &mut Support, answers: &[i32]) -> bool {
+        let mut answers = answers.iter();
+        let created = support.attempt(0, |_| match *answers.next().expect("no more") {
+            0 => Ok(()),
+            number => Err(NftError::Refused {
+                what: String::new(),
+                error: io::Error::from_raw_os_error(number),
+                words: String::new(),
+            }),
+        });
+        assert_eq!(answers.next(), None);
+        created.is_ok()
+    }
+
+    #[test]
+    fn an_expression_that_the_kernel_lacks_is_not_tried_again() {
+        let mut support = Support::Native;
+        assert!(!attempt(&mut support, &[libc::ENOMEM, libc::ENOENT]));
+        assert_eq!(support, Support::Native);
+        assert!(attempt(&mut support, &[libc::ENOENT, 0]));
+        assert!(attempt(&mut support, &[0]));
+        assert_eq!(support, Support::Iptables);
+    }
+
+    #[test]
+    fn a_kernel_without_either_expression_is_asked_again_later() {
+        let mut support = Support::Native;
+        assert!(!attempt(&mut support, &[libc::ENOENT, libc::ENOENT]));
+        assert!(support.is_ruled_out(Instant::now()));
+        assert!(!support.is_ruled_out(Instant::now() + RETRY_AFTER));
+        assert!(attempt(&mut support, &[0]));
+        assert_eq!(support, Support::Native);
+    }
 }
