@@ -105,8 +105,14 @@ async fn serve_http1(client: &Rc<Client>, io: ClientIo) -> Option<(ClientIo, byt
         .max_header_size(MAX_HEAD_BYTES)
         .max_buf_size(BUFFER_BYTES)
         .serve_connection(TokioIo::new(io), service);
-    let mut deadline = Deadline::new(client);
+    let (mut deadline, mut is_closing) = (Deadline::new(client), false);
+    let mut closure = pin!(client.worker.closure.notified());
+    // One poll is enough to be woken, because the waker of this Tokio task does not change.
+    let _ = poll_fn(|cx| Poll::Ready(closure.as_mut().poll(cx))).await;
     let ended = poll_fn(|cx| {
+        if client.worker.is_closed.get() && !std::mem::replace(&mut is_closing, true) {
+            Pin::new(&mut connection).graceful_shutdown();
+        }
         loop {
             if let Poll::Ready(result) = Pin::new(&mut connection).poll(cx) {
                 return Poll::Ready(Some(result));

@@ -58,7 +58,10 @@ pub(crate) fn handle(
         takes_interim: request.version() == Version::HTTP_11,
         entry: None,
     };
-    let mut step = decide(&mut exchange, request);
+    let mut step = match client.worker.is_closed.get() {
+        true => Err(Failure::OutOfService),
+        false => decide(&mut exchange, request),
+    };
     async move {
         let outcome = loop {
             match step {

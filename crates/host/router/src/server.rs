@@ -178,6 +178,11 @@ impl Server {
         self.on_each(|worker| worker.begin_drain());
     }
 
+    /// Closes the idle connections of a router that drains, and refuses new requests. Running requests and streams go on.
+    pub fn refuse_requests(&self) {
+        self.on_each(|worker| worker.close());
+    }
+
     /// Waits until no client is connected, for at most `limit`.
     pub fn wait_drained(&self, limit: Duration) {
         let admission = isolation::lock(&self.shared.admission);

@@ -64,6 +64,10 @@ pub(crate) struct Worker {
     pub(crate) is_draining: Cell<bool>,
     /// Notified when `is_draining` is set.
     pub(crate) drain: Notify,
+    /// Whether new requests are refused.
+    pub(crate) is_closed: Cell<bool>,
+    /// Notified when `is_closed` is set.
+    pub(crate) closure: Notify,
     /// When this thread last logged a task's failure.
     pub(crate) warned: Cell<Option<Instant>>,
     /// The loops that accept connections. Only the first thread has any.
@@ -93,6 +97,8 @@ pub(crate) fn start(shared: Arc<Shared>) -> io::Result<mpsc::UnboundedSender<Job
                 queued: Cell::new(0),
                 is_draining: Cell::new(false),
                 drain: Notify::new(),
+                is_closed: Cell::new(false),
+                closure: Notify::new(),
                 warned: Cell::new(None),
                 acceptors: RefCell::default(),
             });
@@ -210,5 +216,10 @@ impl Worker {
         self.acceptors.take().iter().for_each(JoinHandle::abort);
         self.is_draining.set(true);
         self.drain.notify_waiters();
+    }
+
+    pub(crate) fn close(&self) {
+        self.is_closed.set(true);
+        self.closure.notify_waiters();
     }
 }

@@ -41,6 +41,10 @@ pub(crate) const MAX_ANSWER_BYTES: usize = crate::MAX_COUNTED_ROUTES * 2048;
 pub(crate) const READY: &str = "ready";
 /// How long a router that is no longer wanted runs if it is idle, or if its host is about to stop.
 pub(crate) const SHORT_DRAIN: Duration = Duration::from_secs(3);
+/// How long a router that is no longer wanted may serve its running requests and streams. Those of a removed service end
+/// with its tasks, so this only has to exceed usual grace periods.
+/// A router that drains with exactly this limit refuses new requests after [`SHORT_DRAIN`], because its routes are outdated.
+pub(crate) const STREAM_DRAIN: Duration = Duration::from_secs(600);
 
 /// The content of [`SETUP`].
 #[derive(Serialize, Deserialize)]

@@ -54,6 +54,34 @@ async fn a_drain_closes_a_connection_only_after_its_next_response() {
 }
 
 #[tokio::test]
+async fn a_router_that_refuses_requests_finishes_only_the_running_ones() {
+    let (router, [task]) = (Router::new(), tasks());
+    router.serve(&["http://a.test"], &[]);
+    let mut idle = router.connect().await;
+    idle.ask(POST).await;
+    router.serve(&["http://a.test"], &[&task]);
+    let mut late = router.send("GET / HTTP/1.1\r\n").await;
+    let mut running = router.send(&get("/", "")).await;
+    let mut server = task.accept().await;
+    server.head().await;
+    let mut socket = router.send(&get("/", UPGRADE)).await;
+    let mut tunnel = task.accept().await;
+    tunnel.head().await;
+    let switches = format!("HTTP/1.1 101 Switching Protocols\r\n{UPGRADE}\r\n");
+    tunnel.send(&switches).await;
+    assert_eq!(socket.head().await.status(), 101);
+
+    router.server.stop_accepting();
+    router.server.refuse_requests();
+    assert!(idle.is_closed().await);
+    assert_eq!(late.ask("Host: a.test\r\n\r\n").await.status(), 503);
+    server.send(OK).await;
+    assert_eq!(running.message().await.text(), "ok");
+    socket.send("hi").await;
+    assert_eq!(tunnel.bytes(2).await, b"hi");
+}
+
+#[tokio::test]
 async fn a_successor_takes_over_the_listener() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let start = || {

@@ -6,7 +6,7 @@ pub(crate) mod progress;
 use crate::access_log::Writer;
 use crate::frame::{self, Frame, invalid};
 use crate::protocol::{
-    self, Hello, MAX_REQUEST_BYTES, Program, SHORT_DRAIN, Setup, decode, encode,
+    self, Hello, MAX_REQUEST_BYTES, Program, SHORT_DRAIN, STREAM_DRAIN, Setup, decode, encode,
 };
 use model::route::{HTTPS_PORT, ROUTER_UID};
 use model::routing::Egress;
@@ -214,6 +214,13 @@ impl Router {
         self.listeners.clear();
         let server = Arc::clone(&self.server);
         isolation::plain::spawn_blocking(move || server.stop_accepting()).await?;
+        if limit == STREAM_DRAIN {
+            let server = Arc::clone(&self.server);
+            isolation::plain::spawn_blocking(move || {
+                server.wait_drained(SHORT_DRAIN);
+                server.refuse_requests();
+            });
+        }
         let server = Arc::clone(&self.server);
         isolation::plain::spawn_blocking::<()>(move || {
             server.wait_drained(limit);

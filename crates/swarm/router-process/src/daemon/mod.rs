@@ -8,7 +8,7 @@ mod rules;
 mod starting;
 
 use crate::listeners::Listeners;
-use crate::protocol::{Hello, Program, SHORT_DRAIN};
+use crate::protocol::{Hello, Program, SHORT_DRAIN, STREAM_DRAIN};
 use counters::Totals;
 use futures_util::future::{BoxFuture, FutureExt, join_all, select_all};
 use model::doctor::Problem;
@@ -26,9 +26,6 @@ use tokio::time::{Instant, sleep_until};
 pub const CHECK: &str = Problem::ROUTES;
 /// How long a replaced router may serve its open connections, such as websockets.
 const UPGRADE_DRAIN: Duration = Duration::from_secs(3600);
-/// How long a router that is no longer wanted may serve its running requests and streams. Those of a removed service end
-/// with its tasks, so this only has to exceed usual grace periods.
-const STREAM_DRAIN: Duration = Duration::from_secs(600);
 /// The most routers that run at once. Each upgrade within [`UPGRADE_DRAIN`] adds one.
 const MAX_PROCESSES: usize = 8;
 /// How often routers are asked whether they are alive. They must be polled, because a hang causes no event.
