@@ -112,6 +112,8 @@ struct Snapshot {
     /// By container ID.
     places: BTreeMap<String, Arc<NetworkSandbox>>,
     tasks_gateway: Option<TasksGateway>,
+    /// The subnets of the network for which that bridge last had to go.
+    displacing: Vec<ipnet::IpNet>,
 }
 
 #[derive(Default)]

@@ -171,7 +171,7 @@ impl LocalNetworks {
             }
             network.borrows_device = self.check_device(&network).await?;
             if self.displaces_tasks_gateway(&network) {
-                self.remove_tasks_gateway().await?;
+                self.remove_tasks_gateway(&network).await?;
             }
             self.check_addresses(&network).await?;
             self.allocate_sizes(&mut network, &sizes).await?;

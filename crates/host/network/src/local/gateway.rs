@@ -4,7 +4,7 @@ use super::addresses::overlap;
 use super::error::Result;
 use super::{LocalNetworks, Network, Pool, options};
 use crate::plane::GATEWAY_DEVICE;
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
 
 /// Its name. Operators choose its subnet by creating a network with this name.
 pub const TASKS_GATEWAY: &str = "docker_gwbridge";
@@ -50,8 +50,16 @@ impl LocalNetworks {
         })
     }
 
+    /// The subnets that the bridge must avoid. It may be created again before the network that displaces it is listed.
+    pub(crate) fn subnets_closed_to_tasks_gateway(&self) -> Vec<IpNet> {
+        let mut subnets = self.subnets();
+        subnets.extend(&self.shown().displacing);
+        subnets
+    }
+
     /// Deletes the bridge. The data plane notices that, and creates it with another subnet.
-    pub(super) async fn remove_tasks_gateway(&self) -> Result<()> {
+    pub(super) async fn remove_tasks_gateway(&self, network: &Network) -> Result<()> {
+        self.shown().displacing = network.pools.iter().map(|pool| *pool.subnet).collect();
         self.show_tasks_gateway(None);
         self.delete_device(GATEWAY_DEVICE.into()).await
     }

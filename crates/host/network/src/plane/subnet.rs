@@ -47,7 +47,7 @@ impl SubnetRules {
         SubnetRules {
             named: named.find_map(|pool| v4(*pool.subnet)),
             pools: pools.filter(|pool| pool.base.addr().is_ipv4()).collect(),
-            taken: local.subnets(),
+            taken: local.subnets_closed_to_tasks_gateway(),
         }
     }
 
