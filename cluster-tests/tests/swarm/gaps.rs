@@ -49,9 +49,10 @@ pub(super) fn visit(address: SocketAddr, is_over: &AtomicBool) -> Result<Duratio
 }
 
 #[test]
-fn an_update_of_one_replica_with_a_volume_fails_no_request() -> Result<()> {
-    let cluster = Cluster::builder().managers(1).workers(1).start()?;
+fn an_update_or_a_move_of_one_replica_with_a_volume_fails_no_request() -> Result<()> {
+    let cluster = Cluster::builder().managers(1).workers(2).start()?;
     let m1 = cluster.host("m1");
+    m1.cli_words("node update --availability pause w2", &[])?;
     m1.cli_words("network create -d overlay back", &[])?;
     let create = "service create --network back --name";
     let client = format!("{create} client --constraint node.role==manager {IMAGE} sleep 1000000");
@@ -61,6 +62,7 @@ fn an_update_of_one_replica_with_a_volume_fails_no_request() -> Result<()> {
          --label starling.route=http://shop.test,port=8000 --stop-grace-period 2s {IMAGE} sh -c"
     );
     m1.cli_words(&web, &[SLOW_SERVER])?;
+    m1.cli_words("node activate w2", &[])?;
     let client = insides(m1)?.pop().context("no client")?;
     let virtual_ip = client.look_up("web")?.pop_first().context("no address")?;
     let virtual_ip = SocketAddr::new(virtual_ip, 8000);
@@ -77,7 +79,8 @@ fn an_update_of_one_replica_with_a_volume_fails_no_request() -> Result<()> {
             scope.spawn(|| cluster.in_outside_network(|| visit(port, &is_over))),
             scope.spawn(|| client.run(|| visit(virtual_ip, &is_over))),
         ];
-        let updated = m1.cli_words("service update -f web", &[]);
+        let updated = (m1.cli_words("service update -f web", &[]))
+            .and_then(|_| m1.cli_words("volume move data w2", &[]));
         is_over.store(true, Ordering::Relaxed);
         for visitor in visitors {
             let longest = visitor.join().expect("no panic")?;
