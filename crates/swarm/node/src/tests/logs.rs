@@ -94,9 +94,13 @@ async fn lines_come_from_all_tasks_and_missing_logs_are_reported() {
         let lines = tokio::time::timeout(DEADLINE, read.collect::<Vec<_>>())
             .await
             .unwrap();
-        let notice = lines.last().unwrap().as_ref().unwrap_err().clone();
+        // It is a line once the node's tasks have been replaced.
+        let mut texts = lines.into_iter().map(|line| match line {
+            Ok(line) => String::from_utf8_lossy(&line.data).into_owned(),
+            Err(notice) => notice,
+        });
         let expected = format!("node {} is not available", membership.node);
-        notice.contains(&expected).then_some(())
+        texts.any(|text| text.contains(&expected)).then_some(())
     };
     eventually_some("the node is missing", sessions_end).await;
     for node in [follower, leader] {
