@@ -198,7 +198,7 @@ impl Budget {
             return was_taken_out && paused_at.is_none() && self.step != Step::Eviction;
         }
         let is_of_paused_update =
-            new.current && task.is_some_and(|it| Some(it.meta.created_at) <= paused_at);
+            new.current && task.is_some_and(|it| Some(it.meta.created_at) < paused_at);
         !is_of_paused_update && (self.step != Step::Eviction || was_taken_out || old.is_some())
     }
 }

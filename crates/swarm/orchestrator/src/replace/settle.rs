@@ -2,7 +2,7 @@
 
 use super::{order, running_predecessor, trial};
 use crate::plan::{Member, PlacementState, ServicePlan};
-use crate::updater::is_paused;
+use crate::updater::{self, is_paused};
 use model::DesiredState;
 use model::service::UpdateOrder;
 use std::cell::LazyCell;
@@ -13,7 +13,8 @@ pub(crate) fn settle(plan: &mut ServicePlan<'_>) {
     withdraw_successors(plan);
     let paused = is_paused(plan);
     let is_on_trial = LazyCell::new(|| trial::is_open(plan));
-    let mut surplus = Vec::new();
+    let config = updater::config(plan);
+    let (mut surplus, mut trial_ends) = (Vec::new(), Vec::new());
     for (slot, members) in &plan.slots {
         let wanted = || members.iter().enumerate().filter(|(_, m)| m.is_wanted());
         if wanted().count() < 2 || (paused && is_of_paused_update(members)) {
@@ -43,6 +44,7 @@ pub(crate) fn settle(plan: &mut ServicePlan<'_>) {
                 && running().any(|(_, m)| m.dirty)
                 && *is_on_trial);
         if is_unproven && order::of(plan, slot).order == UpdateOrder::StartFirst {
+            trial_ends.extend(trial::end(&config, kept));
             surplus.extend(fresh().filter(others).map(|(i, _)| (slot.clone(), i)));
             continue;
         }
@@ -50,6 +52,9 @@ pub(crate) fn settle(plan: &mut ServicePlan<'_>) {
             continue; // Stopping the running task takes the slot out of service, which must be counted.
         }
         surplus.extend(wanted().filter(others).map(|(i, _)| (slot.clone(), i)));
+    }
+    if let Some(at) = trial_ends.into_iter().min() {
+        plan.wake_at(at);
     }
     for (slot, index) in surplus {
         plan.set_desired(&slot, index, DesiredState::Shutdown);

@@ -257,7 +257,7 @@ fn overdue(
     ))
 }
 
-/// Whether the task has data and has yet to pass its health check, which has a limit of its own for that.
+/// Whether the task has data and has yet to pass its checks, which have limits of their own.
 fn may_be_recovering(task: &Task) -> bool {
     let details = task
         .status
@@ -265,10 +265,8 @@ fn may_be_recovering(task: &Task) -> bool {
         .as_ref()
         .and_then(|it| it.details.as_ref());
     task.awaits_checks()
-        && details.is_some_and(|it| {
-            it.probe_interval.is_some()
-                && (it.has_writable_volume || task.spec.written_data().next().is_some())
-        })
+        && (details.is_some_and(|it| it.has_writable_volume)
+            || task.spec.written_data().next().is_some())
 }
 
 /// The time that the task's spec gives it to start and to stop, which the default deadline does not cut short.
