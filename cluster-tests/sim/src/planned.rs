@@ -8,6 +8,8 @@ use std::fmt::Write as _;
 
 /// The default number of seeds.
 const SEEDS: u64 = 24;
+/// Seeds that once failed.
+const REGRESSION_SEEDS: [u64; 2] = [1032, 1041];
 const ROUNDS: u64 = 3;
 /// The seconds in which ten replicas are replaced three times over, each with a slow stop.
 const ROUND: u64 = 420;
@@ -163,7 +165,8 @@ fn script_of(seed: u64) -> String {
 
 #[test]
 fn no_visitor_sees_a_planned_step() {
-    for seed in seeds(SEEDS) {
+    let is_chosen = std::env::var_os("STARLING_SEED").is_some();
+    for seed in seeds(SEEDS).chain(REGRESSION_SEEDS.into_iter().filter(|_| !is_chosen)) {
         let script = script_of(seed);
         if let Err(failure) = crate::script::run_newest(&script, seed) {
             panic!("{failure}\n{script}");

@@ -351,6 +351,10 @@ impl UpdateState {
     pub fn is_under_way(self) -> bool {
         matches!(self, UpdateState::Updating | UpdateState::RollbackStarted)
     }
+    /// Whether the update or its rollback has failed, and waits for an operator.
+    pub fn is_paused(self) -> bool {
+        matches!(self, UpdateState::Paused | UpdateState::RollbackPaused)
+    }
     /// Whether this is one of the rollback states.
     pub fn is_rollback(self) -> bool {
         matches!(

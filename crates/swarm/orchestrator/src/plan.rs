@@ -9,7 +9,7 @@ use crate::{Context, Decision};
 use model::canary::Canary;
 use model::node::Away;
 use model::service::UpdateStatus;
-use model::task::PENDING_MESSAGE;
+use model::task::{PENDING_MESSAGE, ReplaceReason};
 use model::{
     Availability, Change, DesiredState, NewTask, Node, NodeState, Service, ServiceSpec, SlotKey,
     Task, TaskId, TaskState, TaskStatus, Timestamp,
@@ -70,6 +70,15 @@ impl Member {
     /// Whether it is marked for replacement although its template is current.
     pub(crate) fn is_marked(&self) -> bool {
         self.task.as_ref().is_some_and(|t| t.replace.is_some())
+    }
+    /// Whether a rebalance has chosen it.
+    pub(crate) fn is_rebalanced(&self) -> bool {
+        let reason = self.task.as_ref().and_then(|t| t.replace);
+        self.is_wanted() && reason == Some(ReplaceReason::Rebalance)
+    }
+    /// Whether it is to get a successor on another node.
+    pub(crate) fn is_moving(&self) -> bool {
+        self.is_leaving() || self.is_rebalanced()
     }
     /// Whether it must be replaced, for any reason.
     pub(crate) fn is_stale(&self) -> bool {

@@ -17,7 +17,7 @@ use crate::{Context, drain, slot, updater};
 use model::service::UpdateOrder;
 use model::task::ReplaceReason;
 use model::{DesiredState, Feature, SlotKey, TaskState};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The slots with a task that must leave its node.
 pub(crate) fn leaving_slots(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
@@ -26,15 +26,15 @@ pub(crate) fn leaving_slots(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
     leaving.map(|(slot, _)| slot.clone()).collect()
 }
 
-/// While an update is paused, a task that leaves its node keeps its own spec, because the service's has failed.
-pub(crate) fn keep_specs_of_leaving_tasks(plan: &mut ServicePlan<'_>) {
-    if !updater::is_paused(plan) {
+/// While an update is paused, a task that is moved or restarted keeps its own spec, because the service's has failed.
+pub(crate) fn keep_working_specs(plan: &mut ServicePlan<'_>) {
+    if !updater::is_paused(plan) || plan.service.spec.mode.is_global() {
         return;
     }
-    for slot in leaving_slots(plan) {
+    for slot in plan.keys() {
         let members = &plan.slots[&slot];
         let mut running = members.iter().filter(|m| m.is_wanted() && m.is_running());
-        let old = running.clone().find(|m| m.dirty && m.is_leaving());
+        let old = (running.clone()).find(|m| m.dirty && (m.is_leaving() || m.is_marked()));
         let old = old.and_then(|m| m.task.as_deref());
         // A start-first successor of the failed spec may run nevertheless, and then takes over.
         let old = old.filter(|task| !running.any(|m| m.current) && plan.view.may_copy(task));
@@ -51,15 +51,14 @@ pub(crate) fn advance(
     due: Vec<SlotKey>,
     counts: fn(&ServicePlan<'_>, &SlotKey) -> bool,
 ) {
-    let mut by_step: BTreeMap<Step, Vec<SlotKey>> = BTreeMap::new();
+    // Slots that are already out of service go first: replacing them stops nothing, and the other steps then count them.
+    let mut by_step: BTreeMap<(bool, Step), BTreeSet<SlotKey>> = BTreeMap::new();
     for slot in due {
-        let step = Step::of(plan, &plan.slots[&slot]);
-        by_step.entry(step).or_default().push(slot);
+        let members = &plan.slots[&slot];
+        let turn = (has_running(members), Step::of(plan, members));
+        by_step.entry(turn).or_default().insert(slot);
     }
-    for (step, mut slots) in by_step {
-        // Slots that are already out of service go first: replacing them stops nothing.
-        slots.sort_by_cached_key(|slot| (has_running(&plan.slots[slot]), slot.clone()));
-        slots.dedup();
+    for ((_, step), slots) in by_step {
         let mut budget = Budget::of(plan, step, counts);
         for slot in slots {
             if budget.has_room_for(&slot) {
@@ -83,9 +82,9 @@ fn take_turn(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>, budget: &Budget,
         return;
     }
     let evicts = budget.step() == Step::Eviction;
-    // It cannot keep its own spec, and must not stop for one that has failed.
-    let is_outdated = |m: &Member| m.is_leaving() && m.is_running() && m.dirty;
-    if takes_out && !evicts && updater::is_paused(plan) && members.iter().any(is_outdated) {
+    // It cannot keep its own spec, and must not move to one that has failed.
+    let is_outdated = |m: &Member| m.is_moving() && m.is_running() && m.dirty;
+    if !evicts && updater::is_paused(plan) && members.iter().any(is_outdated) {
         return;
     }
     let Some(new) = members.iter().position(|m| m.is_wanted() && !m.is_stale()) else {

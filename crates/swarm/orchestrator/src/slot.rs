@@ -142,7 +142,7 @@ pub(crate) fn finish(
     advance: impl FnOnce(&mut Context<'_>, &mut ServicePlan<'_>),
 ) {
     claims::keep(plan);
-    replace::keep_specs_of_leaving_tasks(plan);
+    replace::keep_working_specs(plan);
     replace::settle(plan);
     advance(ctx, plan);
     restart::retry_early(ctx, plan);

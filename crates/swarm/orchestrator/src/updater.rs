@@ -37,8 +37,7 @@ pub(crate) fn is_start_first(plan: &ServicePlan<'_>) -> bool {
 }
 
 pub(crate) fn is_paused(plan: &ServicePlan<'_>) -> bool {
-    let paused = [UpdateState::Paused, UpdateState::RollbackPaused];
-    plan.status().is_some_and(|s| paused.contains(&s.state))
+    plan.status().is_some_and(|s| s.state.is_paused())
 }
 
 /// Starts an update if slots are out of date, replaces as many as the parallelism allows, and completes the update.

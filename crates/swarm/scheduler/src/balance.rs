@@ -6,7 +6,6 @@ use crate::memory::{clearly_less, share, size_on};
 use crate::one_host::sum;
 use crate::place::failing_nodes;
 use crate::{OneHost, all_mounters, has_local_data, misfit, ports, size_of_task, tied_volumes};
-use model::service::UpdateState;
 use model::task::Resources;
 use model::volume::relocation::SuggestedMove;
 use model::{
@@ -143,9 +142,8 @@ fn of_task<'a>(view: &Store, service: &'a Service, task: &'a Task) -> Unit<'a> {
 /// Whether the service's next task would be like its present ones.
 fn is_at_rest(view: &Store, service: &Service) -> bool {
     let update = service.update_status.as_ref().map(|it| it.state);
-    !update.is_some_and(|it| {
-        it.is_under_way() || matches!(it, UpdateState::Paused | UpdateState::RollbackPaused)
-    }) && service.hold.is_none()
+    !update.is_some_and(|it| it.is_under_way() || it.is_paused())
+        && service.hold.is_none()
         && service.canary.is_none()
         && service.held_back().is_none()
         && !view.is_frozen(&service.id)

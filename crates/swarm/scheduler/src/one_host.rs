@@ -8,7 +8,6 @@ use crate::filter::{Demand, NodeWithUsage, takes_tasks};
 use crate::memory::{is_half_full, may_have_lacked_memory};
 use crate::place::Awaited;
 use crate::{asks_for_sync, ports};
-use model::service::UpdateState;
 use model::task::{ReplaceReason, Resources};
 use model::volume::standby::MAX_SYNC_VOLUMES;
 use model::{Change, Claim, Node, NodeId, NodeState, Service, ServiceId, Task, TaskState};
@@ -271,9 +270,8 @@ impl<'a> OneHost<'a> {
         let view = self.view;
         let stray = |&service: &&'a Service| {
             let update = service.update_status.as_ref().map(|it| it.state);
-            let is_busy = update.is_some_and(|it| {
-                it.is_under_way() || matches!(it, UpdateState::Paused | UpdateState::RollbackPaused)
-            }) || service.hold.is_some()
+            let is_busy = update.is_some_and(|it| it.is_under_way() || it.is_paused())
+                || service.hold.is_some()
                 || service.canary.is_some()
                 || service.held_back().is_some()
                 || view.is_frozen(&service.id);

@@ -1,4 +1,4 @@
-//! While an update is paused, a task that must leave its node is replaced by a copy, because the service's spec has failed.
+//! While an update is paused, a task that is moved or restarted is replaced by a copy, because the service's spec has failed.
 
 use crate::Store;
 use crate::tables::Tables;

@@ -7,7 +7,6 @@ use model::container::{Mount, MountKind};
 use model::network::PublishMode;
 use model::reboot::Step;
 use model::service::{EndpointSpec, UpdateConfig, UpdateOrder, UpdateState};
-use model::task::ReplaceReason;
 use model::{Feature, ServiceSpec, SlotKey, Task, TaskSpec, secret_or_config};
 
 /// The order in one slot.
@@ -81,16 +80,12 @@ fn of_drain(plan: &ServicePlan<'_>, members: &[Member]) -> Option<UpdateOrder> {
 /// A service's only task moves back after a reboot as it has left: without an outage.
 fn after_reboot(plan: &ServicePlan<'_>, members: &[Member]) -> Option<UpdateOrder> {
     let (view, spec) = (plan.view, &plan.service.spec);
-    let is_moved = |m: &Member| {
-        let reason = m.task.as_ref().and_then(|it| it.replace);
-        m.is_wanted() && reason == Some(ReplaceReason::Rebalance)
-    };
     let (run, _) = view
         .reboots()
         .current()
         .filter(|_| spec.replicas() == 1 && view.has(Feature::Weights))?;
     let starts_first = run.step == Step::Rebalancing
-        && members.iter().any(is_moved)
+        && members.iter().any(Member::is_rebalanced)
         && view.sharing_host(plan.service).is_none()
         && exclusive_mounts(spec).next().is_none();
     starts_first.then_some(UpdateOrder::StartFirst)

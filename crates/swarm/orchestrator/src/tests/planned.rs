@@ -1,5 +1,6 @@
 //! The rule that all planned steps share: the choice of an order, one budget, and tasks that stay until they have a successor.
 
+use super::update::mark;
 use super::world::{Behaviour, SECOND, World, config, constraints, force, image, reserve};
 use model::container::{Device, Mount, MountKind};
 use model::network::{Port, Protocol, PublishMode};
@@ -327,6 +328,38 @@ fn a_drain_beside_a_paused_update_keeps_the_spec_that_works() {
         );
         assert_eq!(world.update_state(), Some(UpdateState::Paused));
     }
+}
+
+#[test]
+fn a_rebalance_or_a_restart_beside_a_paused_update_keeps_the_spec_that_works() {
+    for reason in [ReplaceReason::Rebalance, ReplaceReason::Restart] {
+        for (edit, left) in [(stop_first as fn(&mut ServiceSpec), 3), (|_| {}, 4)] {
+            let mut world = on_one_node(edit);
+            world.update(|s| image(s, "bad"));
+            let marked = mark(&mut world, &[3, 4], reason);
+            world.advance(60 * SECOND);
+            assert!(marked.iter().all(|id| !world.ids().contains(id)));
+            assert_eq!(world.running(), left, "{}", world.show());
+        }
+    }
+}
+
+#[test]
+fn a_task_that_cannot_keep_its_spec_does_not_move_to_one_that_has_failed_and_starts() {
+    let mut world =
+        on_one_node(|s| s.update = config(|it| it.order = Some(UpdateOrder::StartFirst)));
+    world.update(|s| {
+        image(s, "bad");
+        bind(s, true);
+    });
+    assert_eq!(world.update_state(), Some(UpdateState::Paused));
+    world.behaviours.remove("bad");
+    let marked = mark(&mut world, &[3], ReplaceReason::Rebalance);
+    world.advance(3600 * SECOND);
+    assert!(world.ids().contains(&marked[0]), "{}", world.show());
+    world.drain_without_options("n1");
+    world.advance(3600 * SECOND);
+    assert_eq!(world.on("n1"), 4, "{}", world.show());
 }
 
 #[test]

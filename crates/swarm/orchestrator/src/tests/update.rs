@@ -286,7 +286,7 @@ fn an_update_that_continues_after_failures_backs_off() {
 }
 
 /// Marks a task as the API and the rebalancer do.
-fn mark(world: &mut World, slots: &[u64], reason: ReplaceReason) -> Vec<TaskId> {
+pub(super) fn mark(world: &mut World, slots: &[u64], reason: ReplaceReason) -> Vec<TaskId> {
     let ids: Vec<TaskId> = slots
         .iter()
         .map(|slot| world.live(*slot).id.clone())

@@ -2,6 +2,7 @@
 
 use super::lab::{Fixture, task_spec};
 use crate::rebalance;
+use model::service::{UpdateState, UpdateStatus};
 use model::task::ReplaceReason;
 use model::{Change, DesiredState, TaskState};
 
@@ -54,9 +55,30 @@ fn moves_of_several_services_share_the_limit_and_the_empty_nodes() {
     assert_eq!(targets(&crowded("b", &[("web", "")], 6), 2), "bb");
 }
 
+fn pause_update(f: &mut Fixture) {
+    let service = f.store.services().next().unwrap().clone();
+    let status = UpdateStatus {
+        state: UpdateState::Paused,
+        started_at: None,
+        completed_at: None,
+        message: String::new(),
+        reason: None,
+        total_slots: 2,
+        failures: 1,
+        replaced_at: None,
+        progressed_at: None,
+    };
+    f.apply(vec![Change::SetUpdateStatus {
+        id: service.id.clone(),
+        if_spec_version: service.spec_version,
+        status: Some(status),
+    }]);
+}
+
 #[test]
 fn only_running_tasks_of_settled_services_move_from_nodes_that_suit_them() {
-    let reasons: [fn(&mut Fixture); 5] = [
+    let reasons: [fn(&mut Fixture); 6] = [
+        pause_update,
         |f| f.set_node("a pause zone=x"),
         |f| f.set_node("a zone=y"),
         |f| f.desire("web1", DesiredState::Shutdown),
