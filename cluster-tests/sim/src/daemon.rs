@@ -286,7 +286,13 @@ impl World {
         if !self.daemon_is_alive(host, life) || self.open_session_of(host).is_some() {
             return;
         }
-        let known = self.log.leader.filter(|_| self.rng.chance(70));
+        // A real agent has asked every manager by then, and followers name the leader.
+        let has_asked_all =
+            (self.hosts[host].daemon.as_ref()).is_some_and(|it| it.backoff == MAX_BACKOFF);
+        let known = self
+            .log
+            .leader
+            .filter(|_| self.rng.chance(70) || has_asked_all);
         let manager = known.unwrap_or_else(|| self.rng.below(MANAGERS));
         if !self.net.reaches(host, manager) || !self.managers[manager].up {
             self.connect_later(host, life);

@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 52] = [
+const REGRESSION_SEEDS: [u64; 55] = [
     302,
     343,
     664,
@@ -62,6 +62,9 @@ const REGRESSION_SEEDS: [u64; 52] = [
     7_300_001_652,
     7_400_002_765,
     7_500_004_924,
+    8_000_000_044,
+    8_000_000_047,
+    8_000_000_088,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

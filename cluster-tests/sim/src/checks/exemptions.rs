@@ -310,6 +310,26 @@ fn tasks_overlap_only_just_after_the_spec_became_stop_first() {
 }
 
 #[test]
+fn restarts_begin_together_only_if_one_repeats_a_failed_attempt() {
+    for (state, is_accepted) in [(TaskState::Failed, true), (TaskState::Shutdown, false)] {
+        let mut history = History::new(spec("web", 2, UpdateOrder::StartFirst));
+        history.place("other", 2, DesiredState::Running, TaskState::Running);
+        let restarts = ["first", "other"].map(|id| Change::SetReplace {
+            id: id.into(),
+            reason: Some(ReplaceReason::Restart),
+        });
+        history.commit(restarts.into()).unwrap();
+        history.place("attempt", 1, DesiredState::Running, state);
+        (history.commit(vec![set_desired("attempt", DesiredState::Shutdown)])).unwrap();
+        history.idle(VIEW_AGE + 1);
+        let successors = [("third", 1), ("fourth", 2)]
+            .map(|(id, slot)| history.create(id, slot, DesiredState::Running));
+        let verdict = history.commit(successors.into());
+        assert_verdict(verdict, is_accepted, "under parallelism 1");
+    }
+}
+
+#[test]
 fn restarts_exceed_the_parallelism_only_just_after_an_update_has_lowered_it() {
     for (delay, is_accepted) in DELAYS {
         let mut web = spec("web", 2, UpdateOrder::StartFirst);

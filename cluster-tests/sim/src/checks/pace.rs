@@ -55,6 +55,7 @@ impl Pace {
             let counts =
                 |s: &&SlotKey| !lately(s) && !yields_its_turn(step.view, id, s, is_restart);
             let counted = begun.iter().filter(|s| slots.contains(*s) || counts(s));
+            let counted = counted.filter(|s| !repeats_attempt(step.view.tasks_in_slot(id, s)));
             within_parallelism(step, id, counted.collect())?;
         }
         Ok(())
@@ -80,6 +81,21 @@ impl Pace {
             !slots.is_empty()
         });
     }
+}
+
+/// Whether a marked task still runs beside its successor, and the attempt before that has failed. Failed tasks use no budget.
+fn repeats_attempt(tasks: &[Arc<Task>]) -> bool {
+    let [earlier @ .., new] = tasks else {
+        return false;
+    };
+    let waits = |old: &Arc<Task>| {
+        old.is_wanted() && old.replace.is_some() && old.status.state == TaskState::Running
+    };
+    let ends = [TaskState::Complete, TaskState::Failed, TaskState::Rejected];
+    let has_ended = earlier
+        .last()
+        .is_some_and(|it| ends.contains(&it.status.state));
+    (has_ended || new.start_after.is_some()) && earlier.iter().any(waits)
 }
 
 fn within_parallelism(step: &Step<'_>, id: &ServiceId, slots: Vec<&SlotKey>) -> CheckResult {
