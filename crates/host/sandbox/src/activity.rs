@@ -51,6 +51,20 @@ pub fn handles_signal(pid: i32, signal: i32) -> io::Result<bool> {
     Ok(children.is_empty() || children.iter().any(takes_it))
 }
 
+/// Whether the process is a server in Node.js that goes on serving after the signal. The default handler of that runtime
+/// removes itself and raises the signal again, which process 1 ignores. Other programs remove theirs before they save.
+///
+/// # Errors
+/// Fails if the process has exited.
+pub fn goes_on_serving(pid: i32, signal: i32) -> io::Result<bool> {
+    let program = fs::read_link(format!("/proc/{pid}/exe"))?;
+    if !(program.ends_with("node") || program.ends_with("nodejs")) || handles_signal(pid, signal)? {
+        return Ok(false);
+    }
+    let table = tcp_table(pid)?;
+    Ok((sockets(&table, &own_sockets(pid)).iter()).any(|it| it.0 == LISTENING))
+}
+
 /// Whether a thread waits for the disk. One such call may take minutes, during which nothing else is written.
 pub fn is_syncing(pid: i32) -> bool {
     let mut all = procfs::tree(pid).into_iter();
@@ -108,6 +122,10 @@ impl Writes {
 /// # Errors
 /// Fails if the process has exited.
 pub fn clients(pid: i32) -> io::Result<BTreeSet<u64>> {
+    Ok(accepted(&tcp_table(pid)?, &own_sockets(pid)))
+}
+
+fn tcp_table(pid: i32) -> io::Result<String> {
     let mut table = fs::read_to_string(format!("/proc/{pid}/net/tcp"))?;
     match fs::read_to_string(format!("/proc/{pid}/net/tcp6")) {
         Ok(more) => table += &more,
@@ -115,7 +133,11 @@ pub fn clients(pid: i32) -> io::Result<BTreeSet<u64>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
-    // The network namespace may be the host's.
+    Ok(table)
+}
+
+/// The inodes of the container's sockets. Its network namespace may be the host's.
+fn own_sockets(pid: i32) -> BTreeSet<u64> {
     let lists = procfs::tree(pid).into_iter();
     let lists = lists.filter_map(|it| fs::read_dir(format!("/proc/{it}/fd")).ok());
     let own = lists.flatten().flatten().filter_map(|entry| {
@@ -123,17 +145,22 @@ pub fn clients(pid: i32) -> io::Result<BTreeSet<u64>> {
         let inode = link.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?;
         inode.parse().ok()
     });
-    Ok(accepted(&table, &own.collect()))
+    own.collect()
+}
+
+/// The state, the local and the remote port, and the inode of each of the sockets `own` in `table`.
+fn sockets<'t>(table: &'t str, own: &BTreeSet<u64>) -> Vec<(&'t str, u16, u16, u64)> {
+    let port = |address: &str| u16::from_str_radix(address.rsplit_once(':')?.1, 16).ok();
+    Vec::from_iter(table.lines().filter_map(|line| {
+        let words = Vec::from_iter(line.split_whitespace());
+        let inode: u64 = words.get(9)?.parse().ok().filter(|it| own.contains(it))?;
+        Some((words[3], port(words[1])?, port(words[2])?, inode))
+    }))
 }
 
 /// The connections in `table` that have come to one of the sockets `own` from elsewhere.
 fn accepted(table: &str, own: &BTreeSet<u64>) -> BTreeSet<u64> {
-    let port = |address: &str| u16::from_str_radix(address.rsplit_once(':')?.1, 16).ok();
-    let sockets = Vec::from_iter(table.lines().filter_map(|line| {
-        let words = Vec::from_iter(line.split_whitespace());
-        let inode: u64 = words.get(9)?.parse().ok().filter(|it| own.contains(it))?;
-        Some((words[3], port(words[1])?, port(words[2])?, inode))
-    }));
+    let sockets = sockets(table, own);
     let in_state = |state| sockets.iter().filter(move |it| it.0 == state);
     let listening = BTreeSet::from_iter(in_state(LISTENING).map(|it| it.1));
     let ends = BTreeSet::from_iter(in_state(ESTABLISHED).map(|it| (it.1, it.2)));

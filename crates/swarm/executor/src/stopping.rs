@@ -77,10 +77,9 @@ async fn until_idle(
     plain_end: Instant,
 ) -> io::Result<()> {
     sleep(FIRST_LOOK).await;
-    // The handler of Node.js removes itself and raises the signal again. Process 1 ignores that, and just goes on.
     let (pid, signal) = (observer.pid, observer.signal);
-    let handles = isolation::plain::blocking(move || activity::handles_signal(pid, signal));
-    if !timeout(QUIET_LIMIT, handles).await?? {
+    let serves = isolation::plain::blocking(move || activity::goes_on_serving(pid, signal));
+    if timeout(QUIET_LIMIT, serves).await?? {
         return Ok(());
     }
     let mut end = plain_end;

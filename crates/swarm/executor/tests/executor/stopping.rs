@@ -55,7 +55,12 @@ async fn only_a_task_that_is_saving_its_data_gets_more_time() {
         .unwrap();
     let serves = format!("httpd -p {address}; {saves}");
     let ignores = "(for i in $(seq 40); do echo >>/data/file; sleep 0.5; done) & sleep 1000 & : >/ready; wait %1; exit 0";
-    let goes_on = saving("/data/file").replace("trap '", "trap 'trap - TERM; ");
+    let once = saves.replace("trap '", "trap 'trap - TERM; ");
+    let as_node = |setup: &str| {
+        let script = format!("{setup}; : >/ready; sleep 1000 & wait").replace('$', "\\$");
+        format!("cp /proc/self/exe /node; ln -s /node /sh; exec /sh -c \"{script}\"")
+    };
+    let listens = |setup: &str| format!("httpd -p 127.0.0.1:0; {setup}");
     let written = Some(Duration::from_secs(1));
     let cases = [
         ("served", serves.as_str(), None, KILLED),
@@ -63,7 +68,10 @@ async fn only_a_task_that_is_saving_its_data_gets_more_time() {
         ("elsewhere", &saving("/file"), None, KILLED),
         ("written", &saves, written, KILLED),
         ("ignores", ignores, None, KILLED),
-        ("once", &goes_on, None, KILLED),
+        ("once", &listens(&once), None, 0),
+        ("node-saves", &as_node(&listens(&saves)), None, 0),
+        ("node-closed", &as_node(&once), None, 0),
+        ("node-serves", &as_node(&listens(&once)), None, KILLED),
     ];
     let mut tasks = Vec::new();
     for (id, setup, grace, _) in cases {
