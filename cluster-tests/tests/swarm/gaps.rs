@@ -6,15 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::hosts::packets::insides;
+use cluster_tests::hosts::packets::{Inside, insides};
 use cluster_tests::hosts::service::{ids, running};
-use cluster_tests::hosts::{Cluster, IMAGE, eventually};
+use cluster_tests::hosts::{Cluster, Host, IMAGE, eventually};
 use test_support::DEADLINE;
 
 /// Longer than a request may wait in a queue.
 const PATIENCE: Duration = Duration::from_secs(40);
 /// The pause between two requests of one way. They do not wait for one another.
 const PAUSE: Duration = Duration::from_millis(100);
+const WAYS: &str = "-p 8080:8000 --label starling.route=http://shop.test,port=8000";
 /// Only its first start is quick. The shell is the first process, so it ignores SIGTERM.
 const SLOW_SERVER: &str = "[ -e /data/index.html ] && sleep 3; echo hello >/data/index.html; httpd -f -p 8000 -h /data; :";
 
@@ -48,29 +49,41 @@ pub(super) fn visit(address: SocketAddr, is_over: &AtomicBool) -> Result<Duratio
     times.into_iter().max().context("nothing was asked")
 }
 
+/// Creates the network `back`, and the first task of this manager on it.
+pub(super) fn client_on(host: &Host) -> Result<Inside> {
+    host.cli_words("network create -d overlay back", &[])?;
+    let place = format!("--constraint node.hostname=={}", host.name());
+    let create = format!("service create --network back --name client {place} {IMAGE}");
+    host.cli_words(&create, &["sleep", "1000000"])?;
+    insides(host)?.pop().context("no client")
+}
+
+/// The route, the published port and the virtual IP of `web`, once each answers.
+fn ways(cluster: &Cluster, client: &Inside) -> Result<[SocketAddr; 3]> {
+    let virtual_ip = client.look_up("web")?.pop_first().context("no address")?;
+    let virtual_ip = SocketAddr::new(virtual_ip, 8000);
+    let m1 = cluster.host("m1").address();
+    let [route, port] = [80, 8080].map(|port| SocketAddr::new(m1.into(), port));
+    eventually("each way leads to the task", DEADLINE, || {
+        cluster.in_outside_network(|| ask(route).and(ask(port)))?;
+        client.run(|| ask(virtual_ip))
+    })?;
+    Ok([route, port, virtual_ip])
+}
+
 #[test]
 fn an_update_or_a_move_of_one_replica_with_a_volume_fails_no_request() -> Result<()> {
     let cluster = Cluster::builder().managers(1).workers(2).start()?;
     let m1 = cluster.host("m1");
     m1.cli_words("node update --availability pause w2", &[])?;
-    m1.cli_words("network create -d overlay back", &[])?;
-    let create = "service create --network back --name";
-    let client = format!("{create} client --constraint node.role==manager {IMAGE} sleep 1000000");
-    m1.cli_words(&client, &[])?;
+    let client = client_on(m1)?;
     let web = format!(
-        "{create} web --constraint node.role==worker --mount src=data,dst=/data -p 8080:8000 \
-         --label starling.route=http://shop.test,port=8000 --stop-grace-period 2s {IMAGE} sh -c"
+        "service create --network back --name web --constraint node.role==worker --mount src=data,dst=/data \
+         --stop-grace-period 2s {WAYS} {IMAGE} sh -c"
     );
     m1.cli_words(&web, &[SLOW_SERVER])?;
     m1.cli_words("node activate w2", &[])?;
-    let client = insides(m1)?.pop().context("no client")?;
-    let virtual_ip = client.look_up("web")?.pop_first().context("no address")?;
-    let virtual_ip = SocketAddr::new(virtual_ip, 8000);
-    let [route, port] = [80, 8080].map(|port| SocketAddr::new(m1.address().into(), port));
-    eventually("each way leads to the task", DEADLINE, || {
-        cluster.in_outside_network(|| ask(route).and(ask(port)))?;
-        client.run(|| ask(virtual_ip))
-    })?;
+    let [route, port, virtual_ip] = ways(&cluster, &client)?;
 
     let (old, is_over) = (ids(&running(&m1.api(), "web")?), AtomicBool::new(false));
     std::thread::scope(|scope| {
@@ -103,6 +116,33 @@ fn an_update_or_a_move_of_one_replica_with_a_volume_fails_no_request() -> Result
             began.elapsed()
         );
         Ok(())
+    })
+}
+
+#[test]
+fn requests_after_the_loss_of_a_host_wait_for_the_failover() -> Result<()> {
+    let cluster = Cluster::builder().managers(1).workers(2).start()?;
+    let m1 = cluster.host("m1");
+    let client = client_on(m1)?;
+    let web = format!(
+        "service create --network back --name web --constraint node.role==worker --mount src=data,dst=/data \
+         --label starling.standby=sync=write,failover=auto {WAYS} {IMAGE} sh -c"
+    );
+    m1.cli_words(&web, &[SLOW_SERVER])?;
+    let [route, port, virtual_ip] = ways(&cluster, &client)?;
+    let primary = eventually("the standby is in step", DEADLINE, || {
+        let claim = &m1.api().get("/volumes?claims=1")?["Starling"]["Claims"][0];
+        ensure!(claim["Standbys"]["Members"][0]["InStep"] == true, "{claim}");
+        Ok(cluster.host(claim["Host"].as_str().context("no host")?))
+    })?;
+    primary.crash()?;
+    std::thread::scope(|scope| {
+        let requests = [
+            scope.spawn(|| cluster.in_outside_network(|| ask(route)).context("route")),
+            scope.spawn(|| cluster.in_outside_network(|| ask(port)).context("port")),
+            scope.spawn(|| client.run(|| ask(virtual_ip)).context("virtual IP")),
+        ];
+        (requests.into_iter()).try_for_each(|it| it.join().expect("no panic"))
     })
 }
 

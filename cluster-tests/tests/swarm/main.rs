@@ -66,6 +66,7 @@ mod routes;
 mod running_requests;
 mod scale;
 mod schedules;
+mod seeds;
 mod services_further;
 mod services_in_full;
 mod stack_builds;

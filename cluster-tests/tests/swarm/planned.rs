@@ -1,5 +1,7 @@
 //! Planned steps with default settings, under visitors: a sample of the simulator's `planned` on real daemons. Needs root.
 
+mod generated;
+
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 

@@ -3,8 +3,6 @@
 mod generated;
 mod stacks;
 
-pub(crate) use stacks::Choices;
-
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::reboots::{ALLOWED, obey_during};
 use cluster_tests::hosts::registries::{refuses, says, serve, sh};

@@ -1,9 +1,8 @@
 //! Compares predictions with what then happens, in generated swarms.
 //!
 //! A seed asks `what-if` and cuts that host's power, or reboots all hosts. The files in the tasks decide, and not the
-//! swarm's own reports. `STARLING_FIRST_SEED` and `STARLING_SEEDS` choose the seeds.
+//! swarm's own reports.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -11,10 +10,9 @@ use cluster_tests::hosts::reboots::{ALLOWED, obey_during};
 use cluster_tests::hosts::{Cluster, Host, eventually};
 use serde_json::Value;
 
-use super::stacks::{Choices, Data, MEMORY, Service, Stack};
+use super::stacks::{Data, MEMORY, Service, Stack};
+use crate::seeds::{Choices, try_each};
 
-/// The swarms that run at once. They mostly wait.
-const AT_ONCE: usize = 3;
 /// How long a service has to be as promised. The drill checks the times.
 const LIMIT: Duration = Duration::from_secs(120);
 /// How long a service is watched that needs a person, after the others have recovered.
@@ -27,44 +25,10 @@ const RISK_IN_REBOOTS: usize = 6;
 /// The time until a file is on a standby with rounds, as the label and what-if's allowance promise.
 const LOSS: Duration = Duration::from_secs(7);
 
-fn variable(name: &str, default: u64) -> u64 {
-    std::env::var(name)
-        .ok()
-        .and_then(|it| it.parse().ok())
-        .unwrap_or(default)
-}
-
 #[test]
 #[ignore = "scripts/slow predictions"]
 fn no_recovers_by_itself_or_done_is_false() -> Result<()> {
-    let first = variable("STARLING_FIRST_SEED", 0);
-    let (next, end) = (
-        AtomicU64::new(first),
-        first + variable("STARLING_SEEDS", 40),
-    );
-    let work = || {
-        let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
-            .take_while(|it| *it < end);
-        let failed = seeds.filter(|seed| {
-            let outcome = try_seed(*seed);
-            match &outcome {
-                Ok(text) => println!("seed {seed}: {text}"),
-                Err(error) => println!("seed {seed} FAILED: {error:#}"),
-            }
-            outcome.is_err()
-        });
-        Vec::from_iter(failed)
-    };
-    let failed = std::thread::scope(|scope| {
-        let threads = Vec::from_iter((0..AT_ONCE).map(|_| scope.spawn(work)));
-        Vec::from_iter(
-            threads
-                .into_iter()
-                .flat_map(|it| it.join().expect("a seed has panicked")),
-        )
-    });
-    ensure!(failed.is_empty(), "these seeds have failed: {failed:?}");
-    Ok(())
+    try_each(try_seed)
 }
 
 fn try_seed(seed: u64) -> Result<String> {

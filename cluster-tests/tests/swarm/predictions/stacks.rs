@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 use std::fs;
-use std::hash::{DefaultHasher, Hash, Hasher};
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::registries::serve;
@@ -11,32 +10,14 @@ use cluster_tests::hosts::{Background, Cluster, Host, IMAGE};
 use serde_json::{Value, json};
 use std::time::Duration;
 
+use crate::seeds::Choices;
+
 use crate::full_hosts::holding;
 
 pub(super) const STACK: &str = "app";
 /// The MiB of each host, and those of them that its daemon and its containers' shells leave.
 pub(super) const MEMORY: u64 = 450;
 const FOR_TASKS: usize = 310;
-
-/// The choices of one seed.
-pub(crate) struct Choices(pub(crate) u64);
-
-impl Choices {
-    pub(crate) fn below(&mut self, bound: usize) -> usize {
-        let mut hasher = DefaultHasher::new();
-        self.0.hash(&mut hasher);
-        self.0 = hasher.finish();
-        (self.0 % bound as u64) as usize
-    }
-
-    pub(super) fn chance(&mut self, percent: usize) -> bool {
-        self.below(100) < percent
-    }
-
-    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
-        all[self.below(all.len())]
-    }
-}
 
 /// What a service has at `/data`.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::hosts::Swarm;
 use super::{BEYOND_A_LEASE, setting};
-use crate::predictions::Choices;
+use crate::seeds::Choices;
 use sites::{MEMORY, Sites};
 
 /// How long the swarm has to return to normal. It covers the wait after a power cut of all hosts.
