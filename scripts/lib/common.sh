@@ -79,6 +79,7 @@ have() {
     pdns-backend-sqlite3) [ -d /usr/share/pdns-backend-sqlite3 ] ;;
     python3-psycopg2 | python3-pymysql) [ -d "/usr/lib/python3/dist-packages/${1#python3-}" ] ;;
     python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
+    redis-cli) echo redis-tools ;;
     seccomp-profile) [ -f /usr/share/containers/seccomp.json ] ;;
     *) command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] ;;
     esac

@@ -122,7 +122,7 @@ install_test_tools() {
     # All in one call, since each runs the triggers of other packages again.
     need age busybox docker docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
         apparmor_parser curl iptables sshd sudo prometheus promtool pebble restic postgres python3-psycopg2 mke2fs mkfs.xfs mkfs.btrfs go go-gelf \
-        haproxy pdns_server pdns-backend-sqlite3 sqlite3
+        haproxy pdns_server pdns-backend-sqlite3 sqlite3 redis-cli
     install_web_tools
     install_log_receivers
     install_test_kernel

@@ -42,7 +42,7 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
         "only the project's repository tells settings from data",
         || {
             let first = format!("cd laptop; GIT_DIR=/nowhere {deploy} --protect");
-            has(&refusal(&first)?, "Git ignores ./conf/key")?;
+            has(&refusal(&first)?, "Git does not track ./conf/key")?;
             reader.sh(&format!("{first} --upload conf/key"))?;
             exec("echo edited >/wiki/page && test -f /data/acme.json && echo certificate >/data/acme.json")?;
             let dubious = format!("cd laptop; chown 1234 .; {deploy}");

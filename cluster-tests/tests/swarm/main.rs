@@ -54,6 +54,7 @@ mod postgres;
 mod predictions;
 mod protect;
 mod protect_keys;
+mod protect_redis;
 mod public_files;
 mod recovering_data;
 mod recovery;

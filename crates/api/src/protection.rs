@@ -10,6 +10,7 @@ use model::control::{ControlError, Query};
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::standby::STANDBY_LABEL;
 use model::{Service, ServiceSpec, stack};
+use notation::conditions::ACCEPTED_LABEL;
 use notation::mounts::{HOST_LABEL, HOST_NAME_LABEL, PROTECTED_LABEL, WRITABLE_UPLOADS_LABEL};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -91,7 +92,12 @@ async fn keep_labels(
         }
     };
     if let Some(old) = old {
-        for key in [HOST_LABEL, HOST_NAME_LABEL, WRITABLE_UPLOADS_LABEL] {
+        for key in [
+            HOST_LABEL,
+            HOST_NAME_LABEL,
+            WRITABLE_UPLOADS_LABEL,
+            ACCEPTED_LABEL,
+        ] {
             keep(old, key);
         }
     } else if let Some(other) =

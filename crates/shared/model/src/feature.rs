@@ -205,6 +205,7 @@ features! {
     CopiedTasks:      "moves that keep the spec of a task",   V0_8, Managers;
     ContainerDetails: "the ports and probes that tasks report", V0_8, Managers | OwnNode;
     Queues:           "requests that wait for a successor",   V0_8, Managers;
+    UnsavedWrites:    "a store's memory in the history of failovers", V0_8, Managers;
     FormerPorts:      "the ports and routes of outdated tasks", V0_8, Managers;
 }
 

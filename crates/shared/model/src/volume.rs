@@ -27,3 +27,4 @@ pub mod relocation;
 pub mod restore;
 pub mod standby;
 pub mod storage;
+pub mod unsaved;

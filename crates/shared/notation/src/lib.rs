@@ -3,6 +3,7 @@
 
 pub mod address;
 pub mod cdi;
+pub mod conditions;
 pub mod error;
 pub mod keys;
 pub mod mounts;
@@ -11,6 +12,7 @@ pub mod pem;
 pub mod reason;
 pub mod reference;
 pub mod release;
+pub mod stores;
 pub mod template;
 pub mod text;
 pub mod time;

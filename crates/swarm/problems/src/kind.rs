@@ -202,6 +202,8 @@ kinds! {
         "that host has it";
     HostFiles "host-files" "volumes" "A service writes to a bind mount or a device, whose files do not follow it to another host"
         "the mount is a named volume, read-only, shared or disposable";
+    AcceptedRisk "accepted-risk" "volumes" "A service can lose writes although it has standbys. That is a note once it is [accepted](protect.md#accepted-risks)"
+        "its cause is removed";
     ReaderLeftBehind "reader-left-behind" "volumes" "A service mounts a volume with standbys, but another volume or a constraint keeps it from following a failover"
         "the service can follow a failover";
     StackApart "stack-apart" "volumes" "A stack that is to run on one host has volumes or a service on another"

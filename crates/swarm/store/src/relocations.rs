@@ -103,6 +103,12 @@ impl Store {
                 entry.error.clone_from(error);
             }
         }
+        // In a shutdown, the store has stopped and saved.
+        if entry.cause != Cause::Shutdown && self.has(model::Feature::UnsavedWrites) {
+            let unsaved = service.and_then(|it| model::volume::unsaved::of(&it.spec));
+            entry.age += unsaved.map_or(Duration::ZERO, |it| it.age);
+            entry.has_all_writes &= unsaved.is_none();
+        }
         Some(entry)
     }
 

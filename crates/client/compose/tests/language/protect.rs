@@ -2,6 +2,7 @@
 
 mod absolute;
 mod backups;
+mod conditions;
 mod hosts;
 mod keys;
 mod later_data;
@@ -60,7 +61,7 @@ fn settings_travel_and_each_directory_of_data_is_one_volume() {
         service("db", db),
         service("reader", reader),
     ];
-    swarm.deploy(&all.join(","), "--protect").unwrap();
+    swarm.deploy_untracked(&all.join(","), "--protect");
     let logs = format!("/logs {}", directory_volume("app", "~/logs"));
     let archives = ["/a [=1]", "/b [=2]", "/site [/ x=3 y=4]", "/keys [/ k=5]"];
     assert_eq!(
@@ -102,9 +103,9 @@ fn data_of_the_client_is_never_uploaded_unasked() {
         "readme=text",
     ]);
     let both = [service("db", "./data:/data"), service("web", "'.:/app:ro'")].join(",");
-    swarm
-        .deploy(&both, "--protect --omit=compose.yaml")
-        .unwrap();
+    let flags = "--protect --omit=compose.yaml";
+    let refusal = swarm.deploy(&both, flags).unwrap_err();
+    swarm.deploy_untracked(&both, flags);
     let settings = "/data [app.example.ini=template app.ini=copy cache/ db.sample=text]";
     assert_eq!(swarm.mounts("db"), ["/data app_dir.data", settings]);
     assert_eq!(
@@ -112,18 +113,18 @@ fn data_of_the_client_is_never_uploaded_unasked() {
         ["/app/data app_dir.data", "/app [/ data/ readme=text]"]
     );
     has(
-        &swarm.said,
-        "starts without the files that Git does not track (db, notes.txt)",
+        &refusal,
+        "start without the files that Git does not track (db, notes.txt)",
     );
     has(
-        &swarm.said,
+        &refusal,
         "`tar -C ./data -c . | starling volume import --label com.docker.stack.namespace=app app_dir.data`",
     );
 
     // Without its writer, the directory is still data.
     let mut swarm = Swarm::with(&["?data/notes.txt=private"]);
     swarm
-        .deploy(&service("db", "./data:/data"), "--protect")
+        .deploy(&service("db", "./data:/data"), "--protect --empty=data")
         .unwrap();
     swarm
         .deploy(&service("db", "'./data:/data:ro'"), "")
@@ -131,10 +132,8 @@ fn data_of_the_client_is_never_uploaded_unasked() {
     assert_eq!(swarm.mounts("db"), ["/data app_dir.data"]);
 
     let mut swarm = Swarm::with(&["?my data/a=1"]);
-    swarm
-        .deploy(&service("db", "'./my data:/d'"), "--protect")
-        .unwrap();
-    has(&swarm.said, "`tar -C './my data' -c . | ");
+    let refusal = swarm.deploy(&service("db", "'./my data:/d'"), "--protect");
+    has(&refusal.unwrap_err(), "`tar -C './my data' -c . | ");
 
     for content in ["", "\0rows"] {
         let mut swarm = Swarm::with(&[&format!("?app.db={content}")]);
@@ -309,9 +308,9 @@ fn what_cannot_be_protected_or_cannot_work_is_refused_with_a_cure() {
     assert_eq!(swarm.mounts("db"), ["/db /srv/db"]);
     let needs_no_claim = service("db", "share:/db, logs:/logs, mislabelled:/files");
     let mut swarm = Swarm::with(&[]);
-    swarm.deploy(&needs_no_claim, "--protect").unwrap();
-    let said = &swarm.said;
-    assert!(said.contains("`starling.mounts.shared: /files`"), "{said}");
+    let refusal = swarm.deploy(&needs_no_claim, "--protect").unwrap_err();
+    has(&refusal, "`starling.mounts.shared: /files`");
+    (swarm.deploy(&needs_no_claim, "--protect --accept=db:host-directory")).unwrap();
 }
 
 #[test]
@@ -347,9 +346,7 @@ fn a_backup_made_by_hand_outlasts_the_next_scheduled_one() {
 fn distant_hosts_get_rounds_but_no_measurement_takes_sync_away() {
     let (mut swarm, db) = (Swarm::with(&[]), service("db", "named:/d"));
     for (millis, flags, standby, said) in [
-        (30, "--protect", ROUNDS, "at most those of 5 minutes"),
-        (7, "", ROUNDS, "7 ms apart"),
-        (1, "", SYNC, "every write"),
+        (1, "--protect", SYNC, "every write"),
         (30, "", SYNC, "--protect=rounds is faster"),
         (30, "--protect=rounds", ROUNDS, "each minute"),
         (1, "", ROUNDS, "each minute"),
@@ -495,7 +492,7 @@ fn a_deploy_that_is_repeated_changes_nothing() {
     let mut swarm = Swarm::with(&["?data/app.yml=1", "?conf/key=2"]);
     let binds = "./data:/data, ./data/app.yml:/app.yml, '/data/media:/media:ro', './plugins:/p:ro', './conf:/conf:ro'";
     for _ in 0..2 {
-        swarm.deploy(&service("db", binds), "--protect").unwrap();
+        swarm.deploy_untracked(&service("db", binds), "--protect");
         let expected = [
             "/data app_dir.data",
             "/media /data/media",
@@ -524,7 +521,7 @@ fn a_reader_uploads_no_data_and_a_checkout_hides_none_silently() {
         "{}, tool: {{image: i, profiles: [a], volumes: [./data:/d]}}",
         service("web", "'./data:/d:ro'")
     );
-    swarm.deploy(&services, "--protect").unwrap();
+    swarm.deploy_untracked(&services, "--protect");
     assert_eq!(swarm.mounts("web"), ["/d app_dir.data"]);
 
     let mut swarm = Swarm::with(&[

@@ -62,7 +62,8 @@ pub(super) struct Flags {
     /// With --protect: if this checkout lacks that variable, file of variables or upload, keep what the swarm has
     #[arg(long, value_name = "NAME")]
     pub(super) keep: Vec<String>,
-    /// With --protect: accept the loss of this name, for which a deploy was refused
+    /// With --protect: accept the loss or the risk of this name, for which a deploy was refused. The stack
+    /// remembers a risk, but not a loss
     #[arg(long, value_name = "NAME")]
     pub(super) accept: Vec<String>,
 }

@@ -157,7 +157,12 @@ impl Original {
         let loses_words = defaults.is_some_and(|it| {
             loses(&was[0], &new.command, &it.entrypoint) || loses(&was[1], &new.args, &it.cmd)
         });
-        if loses_words || !was.concat().ends_with(&is) {
+        // The file's own arguments are among those that a deploy gives to Redis.
+        let is_same = match compose::stack::protect::converts_dump(&new.args) {
+            true => was[1].iter().all(|it| new.args.contains(it)),
+            false => was.concat().ends_with(&is),
+        };
+        if loses_words || !is_same {
             to.fails("command", &format!("it would run another command: {cure}"));
         }
         let user = match new.user.is_empty() {

@@ -31,7 +31,7 @@ pub struct Relocation {
     pub stopped_at: Option<Timestamp>,
     /// The time from then until a task ran with the volume again. Absent until one has.
     pub pause: Option<Duration>,
-    /// The age of the copy that took over; zero if it had all commits.
+    /// The age of the copy that took over, and of the [writes](super::unsaved) that were only in memory; zero if it had all commits.
     pub age: Duration,
     /// Whether the copy also had the writes that were not synced.
     pub has_all_writes: bool,

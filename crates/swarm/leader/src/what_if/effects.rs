@@ -10,6 +10,7 @@ use crate::routing::runs_router;
 use model::volume::storage::{Declared, Storage};
 use model::what_if::{Effect, EffectKind};
 use model::{NodeState, Service, Task, TaskState};
+use notation::conditions::Condition;
 use notation::mounts::PROTECTED_LABEL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -497,6 +498,10 @@ pub(super) fn notes(view: &Store, mounted: &BTreeMap<String, &Service>) -> Vec<S
     add(
         "these services write to anonymous volumes, which each new task gets empty",
         services(&has_anonymous_volume),
+    );
+    add(
+        "these services have an image that could not be read, whose volumes each new task gets empty",
+        services(&|it| Condition::UnreadImage.is_in(&it.spec.labels)),
     );
     if view.has_routes()
         && view

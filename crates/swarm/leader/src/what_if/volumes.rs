@@ -6,6 +6,7 @@ use crate::volumes::advice::{backup_label, deploy_protected, get_standbys};
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::CLAIM_LABEL;
 use model::volume::standby::{Member, STANDBY_LABEL, Standbys};
+use model::volume::unsaved;
 use model::what_if::{Effect, EffectKind};
 use model::{Claim, ClaimState, NodeState, Service};
 use std::collections::BTreeMap;
@@ -109,7 +110,17 @@ impl Loss<'_> {
                 };
             }
             let reason = format!("its standby on {} takes over", member.host);
-            return Effect::new(EffectKind::Volume, volume, Some(*lag), reason, "");
+            let Some(unsaved) = unsaved::of(&service.spec) else {
+                return Effect::new(EffectKind::Volume, volume, Some(*lag), reason, "");
+            };
+            let reason = format!("{reason}, but {}", unsaved::describe(&unsaved));
+            let needs_person = !unsaved::is_accepted(&service.spec);
+            let remedy = needs_person.then(|| unsaved::remedy(&service.spec.name));
+            let (lag, remedy) = (Some(*lag + unsaved.age), remedy.unwrap_or_default());
+            return Effect {
+                needs_person,
+                ..Effect::new(EffectKind::Volume, volume, lag, reason, remedy)
+            };
         }
         let (cause, remedy) = match state {
             // The remedy also asks for backups, because a standby copies a mistake at once.

@@ -10,6 +10,7 @@ use model::volume::claim::{CLAIM_LABEL, LocalVolume};
 use model::volume::standby::STANDBY_LABEL;
 use model::volume::storage::{Declared, Storage};
 use model::{Feature, Service};
+use notation::mounts::PROTECTED_LABEL;
 use scheduler::Mounter;
 use store::Store;
 
@@ -92,7 +93,9 @@ fn of_mounts(view: &Store, service: &Service, covers_readers: bool) -> Option<Ga
     }
     let is_covered =
         |it: &LocalVolume| it.writable || (covers_readers && view.claim(&it.name).is_some());
-    let is_minor = volumes.iter().any(is_covered);
+    // A deploy labels a reader only for volumes that its stack writes to, which have no claim before their first task.
+    let is_protected = covers_readers && spec.labels.contains_key(PROTECTED_LABEL);
+    let is_minor = volumes.iter().any(|it| is_protected || is_covered(it));
     let declared = Declared::of(&spec.labels);
     let is_declared = |mount: &Mount| {
         matches!(mount.kind, MountKind::Bind(_)) && declared.storage(mount, false) != Storage::Host

@@ -1,6 +1,7 @@
 //! Services whose volumes are not protected as their labels ask, or are split. A deploy prints these problems too.
 
 mod apart;
+mod conditions;
 pub mod disposable;
 mod effect;
 mod failovers;
@@ -28,6 +29,7 @@ pub(crate) fn of_swarm(view: &Store) -> Vec<Problem> {
     {
         let found = effect::of_service(view, service).into_iter();
         let found = found.chain(crate::starts::of_files(view, service));
+        let found = found.chain(conditions::of_service(service));
         all.extend(found.map(|problem| about(service, problem)));
     }
     if view.claims_are_on() {

@@ -162,6 +162,58 @@ impl World {
 }
 
 #[test]
+fn a_risk_despite_standbys_is_a_warning_until_it_is_accepted() {
+    use notation::conditions::ACCEPTED_LABEL as ACCEPTED;
+    use notation::mounts::{PROTECTED_LABEL as PROTECTED, PROTECTED_STANDBY as SYNC};
+    let store = "Redis answers before";
+    for (image, standby, labels, expected) in [
+        ("redis", SYNC, &[][..], Some(("warning", store))),
+        (
+            "redis",
+            SYNC,
+            &[(ACCEPTED, "unsaved-writes")],
+            Some(("note", store)),
+        ),
+        ("redis", SYNC, &[(PROTECTED, "true")], Some(("note", store))),
+        ("redis", SYNC, &[(ACCEPTED, "cache")], None),
+        (
+            "app",
+            SYNC,
+            &[(ACCEPTED, "unread-image")],
+            Some(("note", "unknown")),
+        ),
+        (
+            "app",
+            AUTO,
+            &[(PROTECTED, "true")],
+            Some(("note", "rounds")),
+        ),
+        ("app", AUTO, &[(PROTECTED, "rounds")], None),
+    ] {
+        let mut spec = with(service("db", 1, "files"), STANDBY_LABEL, standby);
+        Arc::make_mut(&mut spec.task).container.image = image.into();
+        let spec = labels.iter().fold(spec, |spec, it| with(spec, it.0, it.1));
+        let mut world = World::new("n b c", []);
+        let format = model::feature::Release::CURRENT.format();
+        let (id, spec) = ("db".into(), spec.into());
+        let changes = vec![
+            Change::RaiseFormat { format },
+            Change::CreateService { id, spec },
+        ];
+        apply(&mut world.0, changes);
+        world.lists(expected.as_slice());
+    }
+}
+
+#[test]
+fn a_protected_reader_of_volumes_that_are_yet_to_be_claimed_has_no_problem() {
+    let reader = with(service("web", 1, "a:ro b:ro"), STANDBY_LABEL, AUTO);
+    World::new("n b c", [reader.clone()]).lists(&[("warning", "writes to no named volume")]);
+    let reader = with(reader, notation::mounts::PROTECTED_LABEL, "rounds");
+    World::new("n b c", [reader]).lists(&[]);
+}
+
+#[test]
 fn a_label_that_cannot_act_is_a_problem() {
     let global = ServiceSpec {
         mode: Mode::Global,

@@ -87,6 +87,7 @@ fn evidence(feature: Feature) -> &'static str {
         SpareCopies => "MoveLeftover.spare ",
         StartTimes => "Task.start_time ",
         UnsetOrders | CopiedTasks | Queues | FormerPorts => "UpdateConfig.is_order_unset ",
+        UnsavedWrites => "UpdateConfig.is_order_unset ",
         ContainerDetails => "ContainerStatus.details ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }

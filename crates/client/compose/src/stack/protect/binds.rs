@@ -113,10 +113,17 @@ fn has_name_of_file(path: &str) -> bool {
     name == ".env" || name.ends_with("file") || ending.is_some_and(|(_, it)| is_word(it))
 }
 
+/// How the usual files without an extension end.
+#[rustfmt::skip]
+const FILE_ENDINGS: [&str; 12] = [
+    "passwd", "password", "shadow", "authorized_keys", "hosts", "crontab", "_key", "_rsa", "_ecdsa", "_ed25519", "token", "LICENSE",
+];
+
 /// Also takes names such as `db.sqlite3` and `.htpasswd`, for where a wrong "yes" only asks for `--empty`.
 fn may_name_file(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or_default();
     has_name_of_file(path)
+        || FILE_ENDINGS.iter().any(|it| name.ends_with(it))
         || name
             .rsplit_once('.')
             .is_some_and(|(stem, ending)| match stem {

@@ -126,8 +126,8 @@ pub(super) struct Source<'a> {
 pub(super) struct Found {
     /// Each directory precedes what it has.
     pub(super) entries: Vec<Entry>,
-    /// The paths that Git ignores, and about which nobody has decided.
-    pub(super) ignored: Vec<String>,
+    /// The paths that may be private, because Git does not track them, and about which nobody has decided.
+    pub(super) undecided: Vec<String>,
     /// The files for which the checkout has only a pointer of Git LFS. They are not among the entries.
     pub(super) pointers: Vec<String>,
     /// In a writable directory, the first files that stay behind.
@@ -227,22 +227,21 @@ impl Source<'_> {
             let inner = names.iter().rev().filter(|name| *name != ".git");
             let mut inner = Vec::from_iter(inner.map(|name| inside(&path, name)));
             inner.retain(|it| !is_within(it, &self.omitted));
-            let is_undecided = |path: &&String| {
+            let is_undecided = |path: &mut String| {
+                let path = &*path;
                 let is_around = |all: &[String]| all.iter().any(|it| below(it, path).is_some());
+                let has_file = || !self.files_in(path, &BTreeSet::new(), 1).is_empty();
                 self.tracked.is_some()
                     && !(self.is_tracked(path) || has(&self.uploaded, path))
                     && !(is_within(path, &self.included)
                         || is_around(&self.included)
                         || is_around(data))
+                    && has_file()
             };
-            let undecided = inner.iter().filter(is_undecided);
-            let undecided = Vec::from_iter(undecided.map(|it| inside(&self.path, it)));
-            let ignored = self.checkout.ignored(&undecided)?;
-            let ignored = inner.extract_if(.., |it| ignored.contains(&inside(&self.path, it)));
-            found.ignored.extend(ignored);
+            (found.undecided).extend(inner.extract_if(.., is_undecided));
             open.extend(inner);
         }
-        found.ignored.sort();
+        found.undecided.sort();
         Ok(found)
     }
 
@@ -314,7 +313,7 @@ impl Source<'_> {
                     taken.extend(self.is_later.then(|| path.clone()));
                 }
                 Some((FileKind::File, mode)) if is_decided() || !self.is_data(path)? => {
-                    found.ignored.extend(
+                    found.undecided.extend(
                         ignored
                             .contains(&inside(&self.path, path))
                             .then(|| path.clone()),

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use api_types::mount::{Mount, VolumeOptions};
 use api_types::service::ServiceSpec;
 use api_types::standby::STANDBY_LABEL;
+use notation::conditions::Condition;
 use notation::mounts::{HOST_LABEL, SHARED_HOST};
 
 use super::standbys::{needs_claim, stops_for_snapshots};
@@ -153,10 +154,22 @@ fn tie_to_one_host(work: &mut Work<'_>, stack: &mut Stack, layout: Layout, ties:
             && warned.insert(shared)
         {
             let other = key_of(work.project, specs[1]);
-            let why = format!(
-                "it shares {shared} only with the tasks of {other} that happen to run on its host: let them talk over the network, or keep one replica of each on one host"
+            let what = format!(
+                "would share {shared} only with the tasks of {other} that happen to run on its host"
             );
-            work.warn(specs[0], "volumes", why);
+            let way = "let them talk over the network, or keep one replica of each on one host";
+            let has_it = specs.iter().all(|spec| {
+                let is_same = |old: &ServiceSpec| {
+                    old.mode == spec.mode && shares_host(old) == shares_host(spec)
+                };
+                work.protected(spec).is_some_and(is_same)
+            });
+            work.ask(
+                specs[0],
+                Condition::SharedSocket,
+                has_it,
+                (what, way.into()),
+            );
         }
     }
     for (at, source) in tied {

@@ -8,7 +8,11 @@ use super::{Work, addresses, container, host_names, is_job, key_of, mounts, port
 use crate::stack::Stack;
 
 /// The fields that a swarm's templates have. A text with one of them was written for a swarm.
-const TEMPLATE_FIELDS: [&str; 3] = [".Service.", ".Task.", ".Node."];
+#[rustfmt::skip]
+const TEMPLATE_FIELDS: [&str; 9] = [
+    ".Service.ID", ".Service.Name", ".Service.Labels", ".Task.ID", ".Task.Name", ".Task.Slot",
+    ".Node.ID", ".Node.Hostname", ".Node.Platform",
+];
 
 pub(super) fn adapt(work: &mut Work<'_>, stack: &mut Stack) {
     addresses::check_file(work, stack);

@@ -7,6 +7,7 @@
 mod addresses;
 mod backups;
 mod binds;
+mod conditions;
 mod files;
 mod git;
 mod host_names;
@@ -20,6 +21,7 @@ pub(super) mod places;
 mod ports;
 mod record;
 mod standbys;
+mod stores;
 mod traefik_routes;
 mod variables;
 mod volumes;
@@ -33,6 +35,7 @@ pub use names::{anonymous_volume, directory_volume};
 pub use options::{Mode, Options, PROTECTED, spellings};
 pub use record::completed;
 pub(super) use standbys::needs_claim;
+pub use stores::converts_dump;
 pub use traefik_routes::{replace_traefik_networks, traefik_routes};
 pub use volumes::{ensure_none_is_dropped, ensure_none_is_left};
 
@@ -44,6 +47,7 @@ use api_types::service::{Service, ServiceSpec};
 use api_types::stack::StackProtection;
 use api_types::stack_record::StackRecord;
 use api_types::task::ContainerSpec;
+use notation::conditions::Condition;
 use serde::Serialize;
 
 use super::{Stack, full_name};
@@ -109,6 +113,10 @@ struct Work<'a> {
     warnings: &'a mut Vec<Warning>,
     /// All are reported together, so that one correction suffices.
     refusals: Vec<Warning>,
+    /// Those that the conversion finds by itself, before the comparison.
+    losses: Vec<Loss>,
+    /// The accepted ones, by the names of their services.
+    conditions: Vec<(String, Condition)>,
     /// The volumes that exist, or that a deployed service mounts.
     known: BTreeSet<String>,
     /// Empty if the stack has no record.
@@ -140,6 +148,8 @@ pub fn apply(
         facts,
         warnings,
         refusals: Vec::new(),
+        losses: Vec::new(),
+        conditions: Vec::new(),
         known: known.cloned().collect(),
         before: facts.swarm.record.as_ref().unwrap_or(&none),
         uploads: Vec::new(),
@@ -152,16 +162,28 @@ pub fn apply(
     hosts::place(&mut work, stack);
     keys::label(&work, stack);
     standbys::label(&mut work, stack);
+    stores::secure(&mut work, stack);
     hosts::summarize(&mut work, stack);
+    conditions::remember(&work, stack);
     options.remember(stack);
     let mut record = record::of(&work, stack, checkout);
     losses::compare(&mut work, stack, &mut record, checkout);
+    name_disabled(&mut work);
     let mut report = work.report;
     report.record = Some(record);
     (report.decisions).sort_by_key(|it| (it.kind != "volume", it.kind, it.source.clone()));
     match work.refusals.is_empty() {
         true => Ok(report),
         false => Err((work.refusals, report.losses)),
+    }
+}
+
+/// Under Compose, a crontab may have run such a service.
+fn name_disabled(work: &mut Work<'_>) {
+    let keys = losses::listed(work.project.disabled.keys());
+    if work.facts.deployed.is_empty() && !keys.is_empty() {
+        let line = format!("Profiles leave out {keys}: --profile deploys them.");
+        work.report.changes.push(line);
     }
 }
 

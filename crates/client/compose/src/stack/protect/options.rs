@@ -23,7 +23,7 @@ const ABSOLUTE_VOLUMES: &str = "starling.stack.absolute-volumes";
 /// Which standbys a protected stack gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Synchronous ones, unless the hosts are far apart.
+    /// Synchronous ones. If the hosts are far apart, the user must choose.
     Auto,
     /// Synchronous ones.
     Sync,

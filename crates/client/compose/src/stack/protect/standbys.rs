@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use api_types::mount::Mount;
 use api_types::service::ServiceSpec;
 use api_types::standby::STANDBY_LABEL;
+use notation::conditions::Condition;
 use notation::mounts::{
     DISPOSABLE_MOUNTS_LABEL, PROTECTED_STANDBY as SYNC, SHARED_MOUNTS_LABEL, Storage, VolumeMount,
 };
@@ -19,16 +20,9 @@ const SNAPSHOT_LABEL: &str = "starling.snapshot";
 const BEFORE_LABEL: &str = "starling.snapshot.before";
 
 const ROUNDS: &str = "every=1m,failover=auto";
+const ROUNDS_LOSE: &str = "with `--protect=rounds`, a lost host loses up to 5 minutes of writes";
 
-const REDIS_IMAGES: [&str; 5] = [
-    "redis",
-    "redis-stack",
-    "redis-stack-server",
-    "valkey",
-    "keydb",
-];
-
-/// The round trip from which hosts get rounds, in nanoseconds. With `sync`, a client would get under 100 writes a second.
+/// The round trip from which a deploy asks for the kind of standbys, in nanoseconds. With `sync`, a client would get under 100 writes a second.
 const DISTANT: i64 = 10_000_000;
 /// Rounds stay down to this one, so that hosts near the limit do not replace their tasks with each deploy.
 const CLOSE: i64 = DISTANT / 2;
@@ -65,11 +59,17 @@ fn is_claimable(work: &mut Work<'_>, spec: &ServiceSpec, mount: &Mount) -> bool 
     let volume = volume_of(mount);
     if volume.has_network_type() {
         // 0.6.0 accepts this bind, and its directory may well be a share.
-        let text = format!(
-            "volume {} binds a directory of its host, whatever its type says, so it is not protected: if each host mounts the same share there, write `{SHARED_MOUNTS_LABEL}: {}` below deploy.labels",
-            mount.source, mount.target
+        let what = format!(
+            "has volume {}, which binds a directory of its host whatever its type says, and is not protected",
+            mount.source
         );
-        work.warn(spec, "volumes", text);
+        let way = format!(
+            "if each host mounts the same share there, write `{SHARED_MOUNTS_LABEL}: {}` below deploy.labels",
+            mount.target
+        );
+        let running = work.protected(spec).map_or(&[][..], mounts);
+        let has_it = running.iter().any(|it| it.source == mount.source);
+        work.ask(spec, Condition::HostDirectory, has_it, (what, way));
         return false;
     }
     let is_shared = !mount.source.contains(".Task.Slot");
@@ -149,7 +149,10 @@ pub(super) fn label(work: &mut Work<'_>, stack: &mut Stack) {
         let text = "The stack is disposable, so its volumes get no standbys or backups.";
         return work.report.summary.push(text.into());
     }
-    let standby = choose(work);
+    let (standby, question) = match choose(work) {
+        Ok(standby) => (standby, None),
+        Err(question) => (ROUNDS, Some(question)),
+    };
     // All are chosen before any is labelled, so that only the file's labels count.
     let protections = Vec::from_iter(uses.iter().map(|own| {
         let group = group_of(own, &uses).into_iter();
@@ -159,6 +162,15 @@ pub(super) fn label(work: &mut Work<'_>, stack: &mut Stack) {
     for ((spec, own), protection) in stack.services.iter_mut().zip(&uses).zip(protections) {
         protection.label(spec, own, &uses);
         protection.report(work, spec, own, &uses);
+    }
+    let is_used = |spec: &ServiceSpec| {
+        spec.labels
+            .get(STANDBY_LABEL)
+            .is_some_and(|it| it == standby)
+    };
+    if let Some(message) = question.filter(|_| stack.services.iter().any(is_used)) {
+        let about = format!("stack {}", stack.name);
+        work.refusals.push(Warning { about, message });
     }
     summarize(work, standby);
 }
@@ -222,10 +234,6 @@ impl Protection {
 
     /// Adds the rows of a service's volumes, and its warnings.
     fn report(&self, work: &mut Work<'_>, spec: &ServiceSpec, own: &Uses, uses: &[Uses]) {
-        if own.writes && is_sync(self.standby.as_deref()) && answers_before_writing(spec) {
-            let why = "Redis answers before it writes, so a lost host can lose answered writes: unless its settings have them, add `--appendonly yes --appendfsync always`";
-            work.warn(spec, "command", why.into());
-        }
         let prefix = format!("{}_", work.project.name);
         for volume in &own.all {
             let row = Decision {
@@ -254,7 +262,7 @@ impl Protection {
     }
 }
 
-fn is_sync(standby: Option<&str>) -> bool {
+pub(super) fn is_sync(standby: Option<&str>) -> bool {
     standby.is_some_and(|text| text.contains("sync="))
 }
 
@@ -263,37 +271,6 @@ fn note(row: &mut Decision, text: &str) {
     if !row.detail.contains(text) {
         row.detail += text;
     }
-}
-
-/// Whether the service is Redis or one of its forks, without the settings that make it write each change before its answer.
-fn answers_before_writing(spec: &ServiceSpec) -> bool {
-    let Some(container) = &spec.task_template.container_spec else {
-        return false;
-    };
-    let text = [&container.command, &container.args, &container.env].map(|it| it.join(" "));
-    let text = text.join(" ").to_lowercase();
-    let words = Vec::from_iter(
-        text.split([' ', '\n', '\t', '=', '"', '\''])
-            .filter(|it| !it.is_empty()),
-    );
-    // The last occurrence of an option counts.
-    let value_of = |option| words.windows(2).rfind(|it| it[0] == option).map(|it| it[1]);
-    let image = container.image.split('@').next().unwrap_or_default();
-    let name = image.rsplit('/').next().and_then(|it| it.split(':').next());
-    let is_redis = name.is_some_and(|it| REDIS_IMAGES.contains(&it))
-        || (container
-            .command
-            .iter()
-            .chain(&container.args)
-            .flat_map(|it| it.split_whitespace()))
-        .any(|it| {
-            matches!(
-                it.rsplit('/').next(),
-                Some("redis-server" | "valkey-server")
-            ) && !it.contains([':', '='])
-        });
-    is_redis
-        && (value_of("--appendonly"), value_of("--appendfsync")) != (Some("yes"), Some("always"))
 }
 
 fn has_own_labels(spec: &ServiceSpec) -> bool {
@@ -315,8 +292,8 @@ fn group_of(own: &Uses, uses: &[Uses]) -> BTreeSet<usize> {
     group
 }
 
-/// A measurement never takes `sync` away, since that would lose commits without anybody's decision.
-fn choose(work: &Work<'_>) -> &'static str {
+/// Only a user chooses to lose writes, so a measurement never leads to rounds. Fails with the question for that user.
+fn choose(work: &Work<'_>) -> Result<&'static str, String> {
     let protected = work.facts.deployed.iter().map(|it| &it.spec.labels);
     let protected = Vec::from_iter(protected.filter(|it| it.contains_key(PROTECTED)));
     let had = |text: &str| {
@@ -326,12 +303,20 @@ fn choose(work: &Work<'_>) -> &'static str {
     };
     let round_trip = work.facts.swarm.round_trip;
     match work.options.mode {
-        Some(Mode::Sync) => SYNC,
-        Some(Mode::Rounds) => ROUNDS,
-        _ if had(SYNC) => SYNC,
-        _ if work.facts.remaps_users || round_trip >= DISTANT => ROUNDS,
-        _ if had(ROUNDS) && !(1..CLOSE).contains(&round_trip) => ROUNDS,
-        _ => SYNC,
+        Some(Mode::Sync) => Ok(SYNC),
+        Some(Mode::Rounds) => Ok(ROUNDS),
+        _ if had(SYNC) => Ok(SYNC),
+        _ if had(ROUNDS) && (work.facts.remaps_users || !(1..CLOSE).contains(&round_trip)) => {
+            Ok(ROUNDS)
+        }
+        _ if work.facts.remaps_users => Err(format!(
+            "with userns-remap, standbys cannot get every write: {ROUNDS_LOSE}"
+        )),
+        _ if round_trip >= DISTANT => Err(format!(
+            "the hosts are {} ms apart: with `--protect=sync`, no write is lost, but each waits that long; {ROUNDS_LOSE}",
+            round_trip / 1_000_000
+        )),
+        _ => Ok(SYNC),
     }
 }
 
@@ -345,12 +330,8 @@ fn summarize(work: &mut Work<'_>, standby: &str) {
             SYNC => "Standbys get every write, and take over by themselves. Each new file waits about five round trips for them; --protect=rounds avoids that.".into(),
             _ => "Standbys get a copy each minute, and take over by themselves. A lost host loses the writes since then, at most those of 5 minutes.".into(),
         });
-        warnings.extend(match standby {
-            _ if is_chosen => None,
-            SYNC => (swarm.round_trip >= DISTANT).then(|| format!("{apart}, and each write waits that long: --protect=rounds is faster, but a lost host then loses up to 5 minutes")),
-            _ if work.facts.remaps_users => Some("with userns-remap, standbys cannot get every write".into()),
-            _ => Some(format!("{apart}, so standbys do not get every write: --protect=sync loses none, but each then waits that long")),
-        });
+        let is_slow = standby == SYNC && !is_chosen && swarm.round_trip >= DISTANT;
+        warnings.extend(is_slow.then(|| format!("{apart}, and each write waits that long: --protect=rounds is faster, but a lost host then loses up to 5 minutes")));
     }
     let new = rows
         .iter()

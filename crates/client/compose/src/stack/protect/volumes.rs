@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use api_types::mount::Mount;
 use api_types::service::{Service, ServiceSpec};
+use notation::conditions::Condition;
 use notation::mounts::{DIRECTORY_LABEL, DISPOSABLE_MOUNTS_LABEL};
 
 use super::places::quoted;
@@ -56,6 +57,24 @@ pub(super) fn add(work: &mut Work<'_>, spec: &mut ServiceSpec, mount: Mount, sho
     container(spec).mounts.push(mount);
 }
 
+fn has_same_image(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    old.labels.get(IMAGE) == new.labels.get(IMAGE)
+}
+
+/// A protected service that keeps its image also keeps the volumes that were found when that was read.
+fn ask_about_image(work: &mut Work<'_>, spec: &ServiceSpec) {
+    let condition = Condition::UnreadImage;
+    let old = work.protected(spec).filter(|old| has_same_image(old, spec));
+    if old.is_none_or(|it| condition.is_in(&it.labels)) {
+        let what = format!(
+            "has the image {}, which could not be read, so the volumes that it declares would not be protected",
+            spec.labels.get(IMAGE).map_or("", String::as_str)
+        );
+        let way = "correct its name, log in, or deploy again once its registry answers";
+        work.ask(spec, condition, false, (what, way.into()));
+    }
+}
+
 /// Names the anonymous volumes, which Compose keeps when it replaces a container.
 pub(super) fn name_anonymous(work: &mut Work<'_>, stack: &mut Stack) {
     for spec in stack.services.iter_mut().filter(|it| !is_job(it)) {
@@ -63,8 +82,7 @@ pub(super) fn name_anonymous(work: &mut Work<'_>, stack: &mut Stack) {
         let name = |target: &str| names::anonymous_volume(&stack.name, key, target);
         let declared = work.facts.images.get(&spec.name);
         if declared.is_none() {
-            let why = "it could not be read, so volumes that only the image declares stay anonymous, and a new task gets them empty: deploy again once its registry answers";
-            work.warn(spec, "image", why.into());
+            ask_about_image(work, spec);
         }
         // The image may declare other volumes than the one that has filled these.
         let deployed = work.deployed(spec).map_or(&[][..], mounts).iter();
@@ -109,10 +127,16 @@ pub(super) fn name_anonymous(work: &mut Work<'_>, stack: &mut Stack) {
                 );
                 work.refuse(spec, "volumes", why);
             } else if !is_disposable {
-                let why = format!(
-                    "each of its tasks has its own anonymous volume at {target}, which is not protected: {write}"
+                let what = format!(
+                    "has an anonymous volume at {target} in each task, which is not protected"
                 );
-                work.warn(spec, "volumes", why);
+                let has_it = work.protected(spec).is_some_and(|old| {
+                    let is_there = |it: &Mount| it.target == target && it.source.is_empty();
+                    !is_single(old)
+                        && (mounts(old).iter().any(is_there)
+                            || (!is_written && has_same_image(old, spec)))
+                });
+                work.ask(spec, Condition::AnonymousVolumes, has_it, (what, write));
             }
             container(spec).mounts.extend(is_written.then_some(mount));
         }

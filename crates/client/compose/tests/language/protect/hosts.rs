@@ -127,12 +127,12 @@ fn services_that_meet_on_their_host_stay_together_also_in_a_spread_stack() {
             format!("{replicas}, {}", service("web", "memory:/run")),
         ),
     ] {
-        swarm.deploy(&file, "--protect").unwrap();
-        assert!(!is_tied(&swarm, "web"));
-        has(
-            &swarm.said,
-            "it shares app_memory only with the tasks of web",
-        );
+        let refusal = swarm.deploy(&file, "--protect").unwrap_err();
+        has(&refusal, "share app_memory only with the tasks of web");
+        for flags in ["--protect --accept=proxy:shared-socket", ""] {
+            swarm.deploy(&file, flags).unwrap();
+            assert!(!is_tied(&swarm, "web"));
+        }
     }
 }
 

@@ -9,7 +9,7 @@ const WEB: &str = "web: {image: i}";
 
 fn deployed(files: &[&str], services: &str, flags: &str) -> Swarm {
     let mut swarm = Swarm::with(files);
-    (swarm.deploy(services, &format!("--protect {flags}"))).unwrap();
+    swarm.deploy_untracked(services, &format!("--protect {flags}"));
     swarm
 }
 
@@ -159,7 +159,7 @@ fn an_override_file_that_no_deploy_has_read_is_not_missed() {
     let mut swarm = deployed(
         &["compose.override.yaml={}"],
         &service("web", "named:/d"),
-        "",
+        "-c=compose.yaml",
     );
     swarm.deploy(WEB, "").unwrap();
 }

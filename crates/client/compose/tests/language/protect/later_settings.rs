@@ -12,7 +12,7 @@ const LAPTOP: [&str; 2] = [
 
 fn deployed(files: &[&str], services: &str) -> Swarm {
     let mut swarm = Swarm::with(files);
-    swarm.deploy(services, "--protect").unwrap();
+    swarm.deploy_untracked(services, "--protect");
     swarm
 }
 
@@ -150,7 +150,7 @@ fn only_what_an_option_names_is_uploaded_of_gits_own_and_ignored_files() {
     let refusal = swarm
         .deploy(&web, "--protect --upload=site/x/b")
         .unwrap_err();
-    has(&refusal, "Git ignores ./site/x/c,");
+    has(&refusal, "Git does not track ./site/x/c,");
     swarm.deploy(&web, "--protect --upload=site/x").unwrap();
     assert_eq!(swarm.mounts("web"), ["/www [/ a=1 x/ x/b=3 x/c=4]"]);
 }
@@ -249,7 +249,7 @@ fn an_ignored_file_of_one_mount_is_new_in_another() {
     ] {
         has(
             &swarm.deploy(&both, "").unwrap_err(),
-            "Git ignores ./tls/key,",
+            "Git does not track ./tls/key,",
         );
     }
     swarm
@@ -305,7 +305,7 @@ fn an_untracked_file_outlasts_another_shape_of_its_mount() {
         swarm.deploy(&service("web", after), "").unwrap();
     }
     let mut swarm = Swarm::with(&["conf/a=1", "?conf/key=k"]);
-    (swarm.deploy(&service("web", "'./conf:/c:ro'"), "--protect")).unwrap();
+    swarm.deploy_untracked(&service("web", "'./conf:/c:ro'"), "--protect");
     swarm.check_out(&["www/index=1"]);
     swarm.deploy(&service("web", "'./www:/w:ro'"), "").unwrap();
     has(&swarm.said, "Uploads: ./conf (gone)");
@@ -386,7 +386,7 @@ fn a_new_template_does_not_upload_its_ignored_copy_unasked() {
     ]);
     has(
         &swarm.deploy(&web, "").unwrap_err(),
-        "Git ignores ./www/pass,",
+        "Git does not track ./www/pass,",
     );
     swarm.deploy(&web, "--omit=www/pass").unwrap();
     assert_eq!(
@@ -415,7 +415,7 @@ fn a_record_that_was_cut_still_tells_new_and_missing_files() {
     swarm.check_out(&[&all[..], &["!www/pass=1"]].concat());
     has(
         &swarm.deploy(&web, "").unwrap_err(),
-        "Git ignores ./www/pass,",
+        "Git does not track ./www/pass,",
     );
     swarm.check_out(&all);
     swarm.disk.git = None;
@@ -549,9 +549,9 @@ fn ignored_files_and_links_that_leave_the_project_need_an_option() {
     let mut swarm = Swarm::with(&["site/a=1", "!site/pass=2", "?site/b=3", "app.conf=4"]);
     has(
         &swarm.deploy(&web, "--protect").unwrap_err(),
-        "`--omit ./site/pass`",
+        "`--omit ./site/b --omit ./site/pass`",
     );
-    for flags in ["--protect --omit=site/pass", ""] {
+    for flags in ["--protect --omit=site/pass --upload=site/b", ""] {
         swarm.deploy(&web, flags).unwrap();
         assert_eq!(swarm.mounts("web")[0], "/www [/ a=1 b=3]");
     }
@@ -569,7 +569,7 @@ fn ignored_files_and_links_that_leave_the_project_need_an_option() {
     ]);
     has(
         &swarm.deploy(&web, "").unwrap_err(),
-        "Git ignores ./site/key,",
+        "Git does not track ./site/key,",
     );
     swarm.disk.files.remove("/ann/app/site/key");
     for target in ["/root/key", "/root/other", "/ann/.git/config"] {
@@ -637,7 +637,7 @@ fn an_upload_that_only_root_could_read_is_named_once() {
         swarm.disk.private.insert("/ann/app/conf/key".into());
         let web = format!("web: {{image: i, user: {user}, volumes: ['./conf:/c:ro']}}");
         for warns in [warns, false] {
-            swarm.deploy(&web, "--protect").unwrap();
+            swarm.deploy_untracked(&web, "--protect");
             let said = &swarm.said;
             assert_eq!(
                 said.contains("may not read some (./conf/key)"),

@@ -31,7 +31,8 @@ fn step(swarm: &mut Swarm, step: &str) -> Result<(), String> {
         "declare" => swarm.declared.push(rest.into()),
         "plain" => swarm.deploy(&file(rest), "--protect=false")?,
         _ => {
-            swarm.deploy(&file(step), "--protect")?;
+            let accept = "--accept=db:anonymous-volumes --accept=web:anonymous-volumes";
+            swarm.deploy(&file(step), &format!("--protect {accept}"))?;
             for mount in &swarm.facts.swarm.record.as_ref().unwrap().mounts {
                 let has = swarm.mounts(&mount.service["app_".len()..]);
                 let recorded = format!("{} {}", mount.target, mount.volume);

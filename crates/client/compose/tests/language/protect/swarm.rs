@@ -335,6 +335,20 @@ impl Swarm {
         Ok(())
     }
 
+    /// A deploy with the flags that its refusal prints for the files that Git does not track.
+    #[track_caller]
+    pub(super) fn deploy_untracked(&mut self, services: &str, flags: &str) {
+        let Err(refusal) = self.deploy(services, flags) else {
+            return;
+        };
+        let lines = refusal
+            .lines()
+            .filter(|it| it.contains("Git does not track"));
+        let cures = lines.filter_map(|it| it.rsplit('`').nth(1));
+        let cures = Vec::from_iter(cures.map(|it| it.replace(" .", "=."))).join(" ");
+        self.deploy(services, &format!("{flags} {cures}")).unwrap();
+    }
+
     pub(super) fn spec(&self, service: &str) -> &ServiceSpec {
         let mut all = self.facts.deployed.iter().map(|it| &it.spec);
         all.find(|it| it.name == format!("app_{service}")).unwrap()

@@ -1,6 +1,5 @@
 //! The volumes that a protected deploy adds, and that one without protection must not drop.
 
-use super::has;
 use super::story::{file, run};
 use super::swarm::Swarm;
 
@@ -56,7 +55,7 @@ fn only_the_writable_anonymous_volumes_of_a_single_task_get_names() {
         assert_eq!(outcome, Ok(()), "{story}");
         assert_eq!(swarm.mounts("db"), ["/d "], "{story}");
         assert_eq!(
-            swarm.said.contains("which is not protected"),
+            swarm.label("db", "stack.accepted") == "anonymous-volumes",
             warns,
             "{story}"
         );
@@ -67,11 +66,9 @@ fn only_the_writable_anonymous_volumes_of_a_single_task_get_names() {
 fn an_anonymous_volume_stays_while_its_image_cannot_be_read() {
     // The name of its volume does not tell this path.
     let (mut swarm, _) = run("declare /my.data > db");
-    let (mounts, warning) = (swarm.mounts("db"), "it could not be read");
-    assert!(!swarm.said.contains(warning), "{}", swarm.said);
+    let mounts = swarm.mounts("db");
     swarm.reads_images = false;
     swarm.deploy(&file("db"), "").unwrap();
-    has(&swarm.said, warning);
     assert_eq!((mounts.len(), swarm.mounts("db")), (1, mounts));
 }
 

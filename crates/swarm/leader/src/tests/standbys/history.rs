@@ -33,6 +33,30 @@ fn an_entry_tells_where_why_and_what_was_lost() {
 }
 
 #[test]
+fn a_store_that_answers_from_its_memory_never_loses_nothing() {
+    let mut s = Swarm::newest(WRITE);
+    let mut spec = labelled(db(1), WRITE);
+    std::sync::Arc::make_mut(&mut spec.task).container.args = vec!["redis-server".into()];
+    s.deploy(spec.clone());
+    s.pass(10);
+    let effect = s.first_effect("data");
+    assert!(
+        effect.needs_person && effect.reason.contains("Redis"),
+        "{effect:?}"
+    );
+    notation::conditions::Condition::UnsavedWrites.add_to(&mut spec.labels);
+    s.deploy(spec);
+    let effect = s.first_effect("data");
+    assert_eq!(
+        (effect.needs_person, effect.bound),
+        (false, Some(SECOND * 3600))
+    );
+    s.cut("a");
+    let all = entries(&s.h.store);
+    assert!(all[0].ends_with("lost up to 3600 s of writes"), "{all:?}");
+}
+
+#[test]
 fn the_history_drops_its_oldest_entry() {
     let mut s = Swarm::newest(AUTO);
     s.h.move_data_to("b");

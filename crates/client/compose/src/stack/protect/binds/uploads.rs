@@ -17,7 +17,7 @@ use super::sources::{ABSENT_LABEL, UNTRACKED_LABEL, remember};
 use super::{Binds, looks_like_file};
 use crate::Warning;
 use crate::stack::protect::files::{self, Entry, FileKind, Found, Source, inside};
-use crate::stack::protect::losses::{Upload, lacking, listed};
+use crate::stack::protect::losses::{Loss, Upload, lacking, listed};
 use crate::stack::protect::places::{BindSource, quoted};
 use crate::stack::protect::{Decision, container, names, volumes};
 use crate::stack::{Kind, WantedSecretOrConfig, labelled};
@@ -58,16 +58,16 @@ fn flags(flag: &str, place: &BindSource, paths: &[String]) -> String {
     Vec::from_iter(paths.iter().take(MAX_FLAGS).map(one)).join(" ")
 }
 
-fn ensure_none_is_ignored(place: &BindSource, found: &Found) -> Result<(), String> {
-    let included = match found.ignored.len() {
+fn ensure_none_is_undecided(place: &BindSource, found: &Found) -> Result<(), String> {
+    let included = match found.undecided.len() {
         0 => return Ok(()),
-        1..=MAX_FLAGS => &found.ignored[..],
+        1..=MAX_FLAGS => &found.undecided[..],
         _ => &[String::new()],
     };
     Err(format!(
-        "Git ignores {}, which the service would now get: leave that out with `{}`; or include it with `{}`",
-        listed(found.ignored.iter().map(|it| inside(&place.shown, it))),
-        flags("--omit", place, &found.ignored),
+        "Git does not track {}, which the service would now get: leave that out with `{}`; or include it with `{}`",
+        listed(found.undecided.iter().map(|it| inside(&place.shown, it))),
+        flags("--omit", place, &found.undecided),
         flags("--upload", place, included)
     ))
 }
@@ -128,7 +128,7 @@ impl Binds<'_, '_> {
         let earlier = self.earlier(spec, bind, place);
         let source = self.source(place, earlier.as_ref(), self.tracked(place)?)?;
         let (found, has_git) = (source.mixed()?, source.tracked.is_some());
-        ensure_none_is_ignored(place, &found)?;
+        ensure_none_is_undecided(place, &found)?;
         let was_left = |path: &&String| earlier.as_ref().is_some_and(|it| it.left.contains(path));
         let left = Vec::from_iter(found.left.iter().filter(|it| !was_left(it)).cloned());
         let named = left[..left.len().min(MAX_NAMED)].join(", ");
@@ -152,10 +152,14 @@ impl Binds<'_, '_> {
                 "it has files ({named}), and without Git nothing tells settings from data: add `--upload {word}` for read-only settings, or `--empty {word}` for an empty volume; {bring}"
             ));
         } else if is_new {
-            let why = format!(
-                "the volume of {shown} starts without the files that Git does not track ({named}): {bring}; for read-only settings, add `--upload {word}`"
+            let what = format!(
+                "the volume of {shown} would start without the files that Git does not track ({named})"
             );
-            self.work.warn(spec, "volumes", why);
+            let ways = vec![
+                bring,
+                format!("for read-only settings, add `--upload {word}`"),
+            ];
+            (self.work.losses).push(Loss::named(what, ways, shown.clone()));
         } else if had_git && !has_git && !is_kept {
             return Err(format!(
                 "it has new files ({named}), and without Git nothing tells settings from data: include them with `{}`; or leave them out with `{}`",
@@ -237,7 +241,7 @@ impl Binds<'_, '_> {
         let mut found = source.whole(&Vec::from_iter(
             data.filter(|it| !it.is_empty()).map(str::to_owned),
         ))?;
-        ensure_none_is_ignored(place, &found)?;
+        ensure_none_is_undecided(place, &found)?;
         let is_file =
             source.uploaded.contains("") || source.tracked.iter().any(|it| it.contains(""));
         let was_directory = self.was_absent(spec, place) && self.had_files(spec, &bind.target);

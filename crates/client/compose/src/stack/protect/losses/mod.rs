@@ -58,6 +58,14 @@ impl Loss {
         }
     }
 
+    /// One that `--accept` knows by this name.
+    pub(super) fn named(what: String, ways: Vec<String>, name: String) -> Loss {
+        Loss {
+            names: vec![name],
+            ..Loss::new(what, ways)
+        }
+    }
+
     /// Notes that `harmless` is not a loss, since its service has no file there. If this one's way stops that service,
     /// the next deploy cannot see that.
     pub fn also_accept(&mut self, harmless: &Loss) {
@@ -127,9 +135,11 @@ pub(super) fn compare(
         data,
         ports,
         routes::compare(work, stack),
+        std::mem::take(&mut work.losses),
     ];
     let is_accepted = |name: &String| work.options.accept.contains(name);
     let all = all.into_iter().flatten();
     work.report.losses = all.filter(|it| !it.names.iter().any(is_accepted)).collect();
+    work.report.losses.dedup();
     work.report.changes = changes::list(work, stack, after);
 }

@@ -225,20 +225,25 @@ pub(super) fn of_files(
     })
 }
 
-/// Without a record, nothing says whether the override file was in use, as under Compose. `is_missed` says that data or a
-/// private port would go without it.
+/// Without a record, nothing says whether the override file was in use, as under Compose. A stack that runs has done
+/// without it, unless `is_missed` says that data or a private port would go.
 pub(super) fn of_unread_override(work: &Work<'_>, is_missed: bool) -> Option<Loss> {
     let project = work.project;
     let path = project.inputs.unread_override.as_ref()?;
     let shown = shown_from(&project.directory, path);
-    (is_missed && work.facts.swarm.record.is_none()).then(|| Loss {
-        what: format!(
+    let is_open = is_missed || work.facts.deployed.is_empty();
+    let what = match is_missed {
+        true => format!(
             "without {shown}, the stack would not have all of its volumes and private ports"
         ),
-        ways: vec![format!(
-            "name it, with `{}`",
-            flags(project, project.files.iter().chain([path]))
-        )],
+        false => format!("Compose reads {shown}, and a stack does not"),
+    };
+    let (all, own) = (project.files.iter().chain([path]), project.files.iter());
+    let mut ways = vec![format!("name it, with `{}`", flags(project, all))];
+    ways.extend((!is_missed).then(|| format!("do without it, with `{}`", flags(project, own))));
+    (is_open && work.facts.swarm.record.is_none()).then(|| Loss {
+        what,
+        ways,
         names: vec![shown],
         ..Loss::default()
     })

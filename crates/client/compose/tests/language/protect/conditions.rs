@@ -1,0 +1,109 @@
+//! What a first deploy asks about instead of warning.
+
+use super::{ROUNDS, SYNC, Swarm, has, service};
+
+#[test]
+fn an_image_that_cannot_be_read_is_refused_unless_it_runs_or_is_accepted() {
+    let mut swarm = Swarm::with(&[]);
+    swarm.deploy("db: {image: old}", "--protect").unwrap();
+    swarm.reads_images = false;
+    swarm.deploy("db: {image: old}", "").unwrap();
+    assert_eq!(swarm.label("db", "stack.accepted"), "");
+    let refusal = swarm.deploy("db: {image: new}", "").unwrap_err();
+    has(&refusal, "`--accept db:unread-image`");
+    for flags in ["--accept=db:unread-image", ""] {
+        swarm.deploy("db: {image: new}", flags).unwrap();
+        assert_eq!(swarm.label("db", "stack.accepted"), "unread-image");
+    }
+    swarm.reads_images = true;
+    swarm.deploy("db: {image: new}", "").unwrap();
+    assert_eq!(swarm.label("db", "stack.accepted"), "");
+}
+
+#[test]
+fn each_lasting_condition_is_asked_about_once() {
+    for (file, name) in [
+        (
+            "db: {image: i, scale: 2, volumes: [/rows]}".into(),
+            "anonymous-volumes",
+        ),
+        (service("db", "mislabelled:/files"), "host-directory"),
+    ] {
+        let mut swarm = Swarm::with(&[]);
+        has(&swarm.deploy(&file, "--protect").unwrap_err(), name);
+        (swarm.deploy(&file, &format!("--protect --accept=db:{name}"))).unwrap();
+        // As 0.7.0 has deployed it.
+        let labels = &mut swarm.facts.deployed[0].spec.labels;
+        labels.remove("starling.stack.accepted").unwrap();
+        swarm.deploy(&file, "").unwrap();
+        assert_eq!(swarm.label("db", "stack.accepted"), name);
+    }
+}
+
+#[test]
+fn only_a_user_chooses_rounds() {
+    let (mut swarm, db) = (Swarm::with(&[]), service("db", "named:/d"));
+    swarm.facts.swarm.round_trip = 12_000_000;
+    let refusal = swarm.deploy(&db, "--protect").unwrap_err();
+    has(&refusal, "12 ms apart: with `--protect=sync`");
+    swarm.deploy("db: {image: i}", "--protect").unwrap();
+    has(&swarm.deploy(&db, "").unwrap_err(), "`--protect=rounds`");
+    swarm.deploy(&db, "--protect=rounds").unwrap();
+    // As 0.7.0 has deployed it.
+    let labels = &mut swarm.facts.deployed[0].spec.labels;
+    labels.insert("starling.stack.protect".into(), "true".into());
+    for (millis, standby) in [(12, ROUNDS), (7, ROUNDS), (1, SYNC)] {
+        swarm.facts.swarm.round_trip = millis * 1_000_000;
+        swarm.deploy(&db, "").unwrap();
+        assert_eq!(swarm.label("db", "standby"), standby, "{millis} ms");
+    }
+    let mut swarm = Swarm::with(&[]);
+    swarm.facts.remaps_users = true;
+    has(&swarm.deploy(&db, "--protect").unwrap_err(), "userns-remap");
+}
+
+#[test]
+fn a_first_deploy_never_ignores_the_override_file_unasked() {
+    let files = ["compose.override.yaml=services: {db: {volumes: [/rows]}}"];
+    let (mut swarm, db) = (Swarm::with(&files), "db: {image: i}");
+    let refusal = swarm.deploy(db, "--protect").unwrap_err();
+    has(&refusal, "`-c compose.yaml -c compose.override.yaml`");
+    has(&refusal, "`-c compose.yaml`");
+    swarm.deploy(db, "--protect -c=compose.yaml").unwrap();
+    swarm.deploy(db, "").unwrap();
+}
+
+#[test]
+fn a_file_that_git_does_not_track_is_uploaded_only_on_request() {
+    let mut swarm = Swarm::with(&["index=1", "?passphrase.txt=hunter2", "?empty/"]);
+    let web = service("web", "'.:/www:ro'");
+    let refusal = swarm.deploy(&web, "--protect").unwrap_err();
+    has(&refusal, "Git does not track ./passphrase.txt, which");
+    for flags in ["--protect --omit=./passphrase.txt", ""] {
+        swarm.deploy(&web, flags).unwrap();
+        assert!(!swarm.mounts("web")[0].contains("hunter2"));
+    }
+}
+
+#[test]
+fn usual_files_never_become_directories_and_only_real_fields_are_templates() {
+    for name in ["htpasswd", "authorized_keys"] {
+        let web = service("web", &format!("/srv/{name}:/etc/x"));
+        let refusal = Swarm::with(&[]).deploy(&web, "--protect --absolute-volumes");
+        has(&refusal.unwrap_err(), "--upload");
+    }
+    let mut swarm = Swarm::with(&[]);
+    let web = "web: {image: i, environment: ['A={{ .Node.js }}', 'B={{.Node.ID}}']}";
+    swarm.deploy(web, "--protect").unwrap();
+    let container = swarm.spec("web").task_template.container_spec.as_ref();
+    let expected = [r#"A={{"{{"}} .Node.js }}"#, "B={{.Node.ID}}"];
+    assert_eq!(container.unwrap().env, expected);
+}
+
+#[test]
+fn a_first_deploy_names_the_services_that_profiles_leave_out() {
+    let mut swarm = Swarm::with(&[]);
+    let file = "web: {image: i}, nightly: {image: i, profiles: [jobs]}";
+    swarm.deploy(file, "--protect").unwrap();
+    has(&swarm.said, "Profiles leave out nightly");
+}
