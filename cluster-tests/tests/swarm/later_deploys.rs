@@ -43,7 +43,7 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
         || {
             let first = format!("cd laptop; GIT_DIR=/nowhere {deploy} --protect");
             has(&refusal(&first)?, "Git does not track ./conf/key")?;
-            reader.sh(&format!("{first} --upload conf/key"))?;
+            reader.sh(&format!("{first} --upload conf/key --empty wiki"))?;
             exec("echo edited >/wiki/page && test -f /data/acme.json && echo certificate >/data/acme.json")?;
             let dubious = format!("cd laptop; chown 1234 .; {deploy}");
             has(&refusal(&dubious)?, "dubious ownership")

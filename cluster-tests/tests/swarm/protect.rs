@@ -46,8 +46,10 @@ fn an_unchanged_file_deploys_from_a_checkout_and_survives_its_host() -> Result<(
     reader.sh(CHECKOUT)?;
 
     story.step("the plan has the decisions", || {
+        let refused = format!("! {deploy} --protect shop 2>&1");
+        says(&refused, "Git does not track (rows)")?;
         let plan = sh(&format!(
-            "{deploy} --protect --dry-run --format json shop 2>/dev/null"
+            "{deploy} --protect --accept data --dry-run --format json shop 2>/dev/null"
         ))?;
         ensure!(!plan.contains("hunter2"), "{plan}");
         let plan: Value = plan.parse()?;
@@ -64,10 +66,10 @@ fn an_unchanged_file_deploys_from_a_checkout_and_survives_its_host() -> Result<(
         ensure!(sources == expected, "{plan:#}");
         let warnings = plan["Warnings"].to_string();
         ensure!(warnings.matches("no destination").count() == 1, "{plan:#}");
-        has(&warnings, "Git does not track (rows)")
+        Ok(())
     })?;
     story.step("files arrive with their modes, and data stays behind", || {
-        let first = format!("{deploy} --protect --https web=shop.example.com:8000 --atomic shop");
+        let first = format!("{deploy} --protect --accept data --https web=shop.example.com:8000 --atomic shop");
         says(&first, "volume shop_dir.data")?;
         let web = "cat /www/link /www/private/key; stat -c %a /www/private/key /www/empty; echo $FORMAT; ! touch /www/new && ! (echo >/run.sh)";
         says(&format!("starling service exec shop_web sh -c '{web}'"), "first\nhunter2\n600\n644\n{{ .Name }}")?;

@@ -17,7 +17,7 @@ const IMAGE: &str = r#"
 mkdir -p root/bin root/etc root/data; cp /bin/busybox /usr/bin/redis-cli root/bin; cp /usr/bin/redis-check-rdb root/bin/redis-server
 for name in $(busybox --list); do [ -e root/bin/$name ] || ln -s busybox root/bin/$name; done
 cp -L --parents $(ldd root/bin/redis-* | grep -o '/[^ ]*\.so[^ ]*' | sort -u) root
-echo redis:x:999:999::/data:/bin/sh >root/etc/passwd
+echo redis:x:999:999::/data:/bin/sh >root/etc/passwd; chown 999 root/data
 cat >root/bin/docker-entrypoint.sh <<'END'
 #!/bin/sh -e
 [ "$1" = redis-server ] || exec "$@"
