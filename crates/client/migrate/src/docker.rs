@@ -67,15 +67,7 @@ impl Docker {
 
     /// Returns `None` if the object does not exist.
     pub(crate) async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>> {
-        self.find_with(path, &[]).await
-    }
-
-    pub(crate) async fn find_with<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        query: Query<'_>,
-    ) -> Result<Option<T>> {
-        match self.client.get(path, query).await {
+        match self.client.get(path, &[]).await {
             Err(error) if error.is_not_found() => Ok(None),
             answer => answer.map(Some).map_err(|error| self.failed(error)),
         }
@@ -92,13 +84,22 @@ impl Docker {
 
     /// Asks a container's archive `route` about a path.
     pub(crate) async fn stat(&self, route: &str, path: &str) -> Result<PathStat> {
-        let headers = self.client.head(route, &[("path", path)]).await;
-        let headers = headers.map_err(|error| self.failed(error))?;
+        let stat = self.stat_if_any(route, path).await?;
+        stat.ok_or_else(|| self.failed(Error::Failed(format!("{path} does not exist"))))
+    }
+
+    /// Like [`Docker::stat`], for a path that may be gone.
+    pub(crate) async fn stat_if_any(&self, route: &str, path: &str) -> Result<Option<PathStat>> {
+        let headers = match self.client.head(route, &[("path", path)]).await {
+            Err(Error::Api { status: 404, .. }) => return Ok(None),
+            headers => headers.map_err(|error| self.failed(error))?,
+        };
         let json = headers.get(PATH_STAT_HEADER);
         let json = json.and_then(|text| BASE64_STANDARD.decode(text).ok());
         let stat = json.and_then(|json| api_types::from_json(&json).ok());
         let why = || format!("the header {PATH_STAT_HEADER} is missing or invalid");
-        stat.ok_or_else(|| self.failed(Error::Failed(why())))
+        stat.map(Some)
+            .ok_or_else(|| self.failed(Error::Failed(why())))
     }
 
     /// Whether the daemon can tell if a path exists, which it cannot in a directory that is closed to it.

@@ -86,7 +86,8 @@ pub struct MigrateArgs {
 
 fn needs_rehearsal(arg: Arg) -> Arg {
     match arg.get_help_heading() {
-        Some(OF_DEPLOY) => arg.requires("rehearsal"),
+        // The copy has refusals of its own.
+        Some(OF_DEPLOY) if arg.get_id() != "accept" => arg.requires("rehearsal"),
         _ => arg,
     }
 }

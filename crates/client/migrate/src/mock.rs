@@ -28,9 +28,16 @@ pub(crate) fn args(words: &str) -> MigrateArgs {
 
 /// `answer` gets the path of each request, without its query.
 pub(crate) fn start(answer: impl Fn(&str) -> MockResponse + Send + 'static) -> Daemon {
+    with_requests(move |_, path| answer(path.split('?').next().unwrap()))
+}
+
+/// `answer` gets the method of each request, and its path with the query.
+pub(crate) fn with_requests(
+    answer: impl Fn(&str, &str) -> MockResponse + Send + 'static,
+) -> Daemon {
     static STARTED: AtomicUsize = AtomicUsize::new(0);
     let name = format!("migrate{}", STARTED.fetch_add(1, Ordering::Relaxed));
-    daemon::start(&name, move |it| answer(it.path.split('?').next().unwrap()))
+    daemon::start(&name, move |it| answer(&it.method, &it.path))
 }
 
 impl Daemon {

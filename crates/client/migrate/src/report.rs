@@ -1,5 +1,6 @@
 //! What a run found. It is printed at the end, all at once.
 
+use crate::project::quoted;
 use std::collections::BTreeSet;
 
 /// What a finding means for its object.
@@ -17,27 +18,57 @@ pub(crate) enum Level {
 
 /// Findings, each with its object, such as `volume data`.
 #[derive(Debug, Default)]
-pub(crate) struct Report(BTreeSet<(Level, String, String)>);
+pub(crate) struct Report {
+    findings: BTreeSet<(Level, String, String)>,
+    /// The values of `--accept`.
+    accepted: Vec<String>,
+}
 
 impl Report {
+    pub(crate) fn accepting(names: &[String]) -> Report {
+        Report {
+            findings: BTreeSet::new(),
+            accepted: names.to_vec(),
+        }
+    }
+
+    pub(crate) fn accepts(&self, name: &str) -> bool {
+        self.accepted.iter().any(|it| it == name)
+    }
+
+    /// Adds an error, unless `--accept` has its name.
+    pub(crate) fn refuse(&mut self, object: &str, name: &str, text: &str) {
+        if !self.accepts(name) {
+            let text = format!("{text}; or pass --accept {}", quoted(name));
+            self.add(Level::Error, object, text);
+        }
+    }
+
+    /// The findings of one level, each after its object.
+    pub(crate) fn at(&self, level: Level) -> impl Iterator<Item = String> {
+        let found = self.findings.iter().filter(move |found| found.0 == level);
+        found.map(|(_, object, text)| format!("{object}: {text}"))
+    }
+
     pub(crate) fn add(&mut self, level: Level, object: &str, text: impl Into<String>) {
-        self.0.insert((level, object.to_owned(), text.into()));
+        self.findings
+            .insert((level, object.to_owned(), text.into()));
     }
 
     pub(crate) fn count(&self, level: Level) -> usize {
-        self.0.iter().filter(|found| found.0 == level).count()
+        self.at(level).count()
     }
 
     /// Whether the object has an error or waits.
     pub(crate) fn holds_back(&self, object: &str) -> bool {
-        let mut findings = self.0.iter();
+        let mut findings = self.findings.iter();
         findings.any(|(level, of, _)| *level >= Level::Wait && of == object)
     }
 
     /// The most important findings come last, where a terminal still shows them.
     pub(crate) fn text(&self) -> String {
         let (mut text, mut previous) = (String::new(), None);
-        for (level, object, finding) in &self.0 {
+        for (level, object, finding) in &self.findings {
             if previous.replace(level) != Some(level) {
                 text += match level {
                     Level::Note => "\nDifferences:\n",

@@ -10,6 +10,7 @@ use api_types::image::{Image, ProgressMessage};
 use client::{Error, Result, escape};
 use console::reference::Reference;
 use console::session::Session;
+use std::collections::BTreeSet;
 use std::future::ready;
 
 /// The start of the message that names a loaded image without a tag.
@@ -94,24 +95,66 @@ impl Run<'_> {
         if self.args.check {
             return self.did(&object, "copied");
         }
-        let size = load(self.session, &self.dockers[host], image, repository, tag).await?;
+        let size = load_all(
+            self.session,
+            &self.dockers[host],
+            &[(image, repository, tag)],
+        )
+        .await?;
         self.did(&object, &format!("copied ({size})"))
     }
 }
 
-/// Copies an image to the manager, and tags it. Returns its size as text.
-pub(crate) async fn load(
+/// Copies images to the manager in one archive, and gives each its repository and tag. Returns the archive's size as text.
+pub(crate) async fn load_all(
     session: &mut Session,
     docker: &Docker,
-    image: &Image,
-    repository: &str,
-    tag: &str,
+    images: &[(&Image, &str, &str)],
 ) -> Result<String> {
-    let object = format!("image {repository}:{tag}");
+    let ids = BTreeSet::from_iter(images.iter().map(|it| it.0.id.as_str()));
+    let names = images.iter().map(|(_, name, tag)| format!("{name}:{tag}"));
+    let object = format!("image {}", Vec::from_iter(names).join(", "));
+    let (size, loaded) = load(session, docker, &object, &ids).await?;
+    for (image, repository, tag) in images {
+        let id = match &loaded[..] {
+            all if all.contains(&image.id) => image.id.clone(),
+            [only] if ids.len() == 1 => only.clone(),
+            all => match same_among(session, all, image).await? {
+                Some(id) => id,
+                None => {
+                    let alone = [image.id.as_str()].into();
+                    let (_, mut loaded) = load(session, docker, &object, &alone).await?;
+                    loaded.pop().unwrap_or_else(|| image.id.clone())
+                }
+            },
+        };
+        let path = format!("/images/{}/tag", escape(&id));
+        let query = [("repo", *repository), ("tag", *tag)];
+        session.client.post_action(&path, &query).await?;
+    }
+    Ok(size)
+}
+
+/// The only one of these images of the manager that equals one of Docker, whose ID may differ.
+async fn same_among(session: &Session, ids: &[String], image: &Image) -> Result<Option<String>> {
+    let mut same = Vec::new();
+    for id in ids {
+        let ours: Image = session.client.get(&inspect(id), &[]).await?;
+        same.extend(is_same(&ours, image).then(|| id.clone()));
+    }
+    Ok(same.pop().filter(|_| same.is_empty()))
+}
+
+/// Returns the size of the archive as text, and the IDs that the manager has given its images.
+async fn load(
+    session: &mut Session,
+    docker: &Docker,
+    object: &str,
+    ids: &BTreeSet<&str>,
+) -> Result<(String, Vec<String>)> {
     // An archive that is requested by ID has no tags, so loading it moves none.
-    let from = docker
-        .download("/images/get", &[("names", &image.id)])
-        .await?;
+    let names = Vec::from_iter(ids.iter().map(|id| ("names", *id)));
+    let from = docker.download("/images/get", &names).await?;
     let client = &session.client;
     let relay = Relay {
         console: &mut session.console,
@@ -127,22 +170,21 @@ pub(crate) async fn load(
         .await
     };
     let (answer, size) = relay.to(send, ready(Ok(()))).await?;
-    let mut id = image.id.clone();
+    let mut loaded = Vec::new();
     for line in answer.split(|byte| *byte == b'\n') {
         let message: ProgressMessage = api_types::from_json(line).unwrap_or_default();
         let error = message.error_detail.map_or(message.error, |it| it.message);
         if !error.is_empty() {
             return Err(Error::Failed(format!("cannot load its {object}: {error}")));
         }
-        if let Some(loaded) = message.stream.strip_prefix(LOADED) {
-            id = loaded.trim().to_owned();
-        }
+        loaded.extend(
+            message
+                .stream
+                .strip_prefix(LOADED)
+                .map(|it| it.trim().to_owned()),
+        );
     }
-    let path = format!("/images/{}/tag", escape(&id));
-    client
-        .post_action(&path, &[("repo", repository), ("tag", tag)])
-        .await?;
-    Ok(size)
+    Ok((size, loaded))
 }
 
 pub(crate) fn inspect(name: &str) -> String {

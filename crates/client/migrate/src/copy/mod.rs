@@ -47,7 +47,7 @@ pub(crate) async fn all(
     dockers: &[Docker],
     swarms: &Swarms,
 ) -> Result<Report> {
-    let mut report = Report::default();
+    let mut report = Report::accepting(args.stack.accepted());
     decide::nodes::check_renames(swarms).map_err(Error::Usage)?;
     let migrants =
         decide::services::translate(swarms, &args.only, &mut report).map_err(Error::Usage)?;

@@ -40,7 +40,8 @@ impl Run<'_> {
                 .find(|it| it.spec.name == secret.spec.name)
             {
                 if ours.created_at < secret.created_at {
-                    self.report.add(Level::Note, &object, "Starling's is kept, although it is older than Docker's and may have other content");
+                    let text = "Starling's is older than Docker's, and may have other content: remove it, and the services that use it";
+                    self.report.refuse(&object, &secret.spec.name, text);
                 }
                 self.session.console.line(format!("{object}: exists"))?;
             } else if let Err(error) = self.secret(&object, secret).await {

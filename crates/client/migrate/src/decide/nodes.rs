@@ -177,10 +177,10 @@ fn settings(swarms: &Swarms, report: &mut Report) {
     if theirs.spec.encryption_config.auto_lock_managers
         && !ours.spec.encryption_config.auto_lock_managers
     {
-        report.add(
-            Level::Note,
+        report.refuse(
             "swarm",
-            "Docker has autolock, and Starling does not: run 'starling swarm update --autolock'",
+            "autolock",
+            "Docker has autolock, and Starling does not, so a manager's disk would reveal the secrets: run 'starling swarm update --autolock'",
         );
     }
 }

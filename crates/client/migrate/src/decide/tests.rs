@@ -355,6 +355,21 @@ fn node_labels_are_added_and_a_shared_vxlan_port_is_a_problem() {
 }
 
 #[test]
+fn autolock_is_not_dropped_unasked() {
+    let mut swarms = swarms();
+    swarms.target.cluster.data_path_port = 4799;
+    (swarms.source.cluster.spec.encryption_config).auto_lock_managers = true;
+    let is_held_back = |swarms: &Swarms, accepted: &[String]| {
+        let mut report = Report::accepting(accepted);
+        nodes::compare(swarms, &mut report);
+        report.holds_back("swarm")
+    };
+    assert!(is_held_back(&swarms, &[]) && !is_held_back(&swarms, &["autolock".into()]));
+    (swarms.target.cluster.spec.encryption_config).auto_lock_managers = true;
+    assert!(!is_held_back(&swarms, &[]));
+}
+
+#[test]
 fn a_network_keeps_its_subnet_unless_that_is_taken() {
     let network = |name, subnet| -> Network {
         of(json!({

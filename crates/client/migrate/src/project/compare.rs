@@ -4,6 +4,7 @@
 
 use super::access::{READ, User};
 use super::layout::{Data, Origin, is_within, name_of, relative, service_of};
+use super::survey::bound_by_default;
 use crate::decide::archive::Member;
 use crate::decide::volumes::is_anonymous;
 use crate::report::{Level, Report};
@@ -27,8 +28,6 @@ const SHORT_ID_DIGITS: usize = 12;
 pub(super) struct Findings<'a> {
     pub(super) report: &'a mut Report,
     pub(super) service: &'a str,
-    /// The values of `--accept`.
-    pub(super) accepted: &'a [String],
     /// Without a rehearsal, the deploy is another command, which may get other files.
     pub(super) is_rehearsed: bool,
 }
@@ -39,13 +38,20 @@ impl Findings<'_> {
     }
 
     /// `what` identifies the finding for `--accept`.
+    pub(super) fn refuses(&mut self, what: &str, text: &str) {
+        let service = self.service;
+        (self.report).refuse(
+            &format!("service {service}"),
+            &format!("{service}:{what}"),
+            text,
+        );
+    }
+
+    /// Refuses what would make the rehearsed service fail.
     pub(super) fn fails(&mut self, what: &str, text: &str) {
-        let name = format!("{}:{what}", self.service);
-        if !self.is_rehearsed {
-            self.warns(text);
-        } else if !self.accepted.contains(&name) {
-            let text = format!("{text}; or pass --accept {}", super::files::quoted(&name));
-            (self.report).add(Level::Error, &format!("service {}", self.service), text);
+        match self.is_rehearsed {
+            true => self.refuses(what, text),
+            false => self.warns(text),
         }
     }
 }
@@ -80,6 +86,12 @@ fn is_short_id(name: &str) -> bool {
     name.len() == SHORT_ID_DIGITS && name.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
+fn opened(port: u16, address: &str) -> String {
+    format!(
+        "its port {port} is published only at {address}, by a default of its host or network, and would be open to all: write that address in `ports`, and run this command with --deploy in the checkout"
+    )
+}
+
 impl Original {
     fn config(&self) -> Config {
         self.details.config.clone().unwrap_or_default()
@@ -104,7 +116,21 @@ impl Original {
         self.addresses("command", "its command", &words, to);
     }
 
-    pub(super) fn health(&self, to: &mut Findings<'_>) {
+    /// Without a rehearsal, nothing shows that the deploy keeps the image and the private ports.
+    pub(super) fn without_checkout(&self, to: &mut Findings<'_>) {
+        self.health(to);
+        if self.tag_has_moved {
+            to.refuses("image", &format!(
+                "a deploy would get a newer {}, which may not open the data, or upgrade it for good: write the digest that is shown for that image, and run this command with --deploy in the checkout",
+                self.image
+            ));
+        }
+        for (port, address) in bound_by_default(&self.summary, &self.details) {
+            to.refuses(&port.to_string(), &opened(port, address));
+        }
+    }
+
+    fn health(&self, to: &mut Findings<'_>) {
         let (state, name) = (self.details.state.clone(), name_of(&self.summary));
         let state = state.unwrap_or_default();
         if state.restarting {
@@ -267,6 +293,15 @@ impl Original {
                     "its port {port} stays at {address}, where no proxy of the old host reaches it: to serve visitors, pass --https"
                 )),
                 Some(_) => {}
+            }
+        }
+        for (port, address) in bound_by_default(&self.summary, &self.details) {
+            let open = will.iter().filter(|it| it.host_ip.is_empty());
+            let mut open = open.filter(|it| it.target_port == u32::from(port));
+            // A fixed port on loopback was refused above.
+            let is_fixed = |port| u16::try_from(port).is_ok_and(|it| fixed.contains(&it));
+            if open.any(|it| !(is_local(address) && is_fixed(it.published_port))) {
+                to.fails(&port.to_string(), &opened(port, address));
             }
         }
     }

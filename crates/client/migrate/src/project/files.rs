@@ -32,6 +32,8 @@ pub(super) struct Written {
     variables: BTreeSet<String>,
     /// The profiles that the project was started with.
     pub(super) profiles: Vec<String>,
+    /// The profiles of each service that has some.
+    optional: BTreeMap<String, Vec<String>>,
 }
 
 /// The files that were fetched so far, and the first one that the loader has missed.
@@ -142,7 +144,10 @@ pub(super) async fn read(old: &Old) -> Written {
     let others = found
         .map(|it| it.0)
         .filter(|it| !options.files.contains(it));
+    let services = loaded.iter().flat_map(|it| &it.project.services);
+    let optional = services.filter(|it| !it.1.profiles.is_empty());
     Written {
+        optional: (optional.map(|(name, it)| (name.clone(), it.profiles.clone()))).collect(),
         profiles: (loaded.as_ref()).map_or(Vec::new(), |it| profiles(project, &it.project)),
         sources: loaded.ok().map(|it| project.as_written(&it.project)),
         variables: others.chain(options.env_files.clone()).collect(),
@@ -157,7 +162,7 @@ async fn fetch(old: &Old, origin: &Origin, path: &str) -> Option<Vec<u8>> {
     Some(content)
 }
 
-pub(super) fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./@:".contains(it);
     match word.chars().all(is_plain) {
         true => word.to_owned(),
@@ -185,6 +190,18 @@ pub(super) fn fetch_command(address: &str, directory: &str, paths: &[String]) ->
     )
 }
 
+/// Names the services that none of the `active` profiles has, such as a job that a crontab runs.
+pub(super) fn name_inactive(written: &Written, active: &[String], report: &mut Report) {
+    for (service, profiles) in &written.optional {
+        if !active.iter().any(|it| it == "*" || profiles.contains(it)) {
+            report.add(Level::Step, &format!("service {service}"), format!(
+                "it is left out, unless the deploy gets --profile {}. If a crontab of the old host runs it, also give it an `x-schedule`",
+                quoted(&profiles[0])
+            ));
+        }
+    }
+}
+
 /// Names the binds that are in no volume, and the files of variables.
 pub(super) fn name_the_rest(
     old: &Old,
@@ -201,7 +218,8 @@ pub(super) fn name_the_rest(
     for bind in binds.iter().filter(|it| !is_copied(&it.source)) {
         let changed = bind.modified.filter(|it| it.unix_seconds() > bind.since);
         if bind.is_writable && changed.is_some() {
-            report.add(Level::Step, &format!("file {}", bind.source), "it has changed since its container was created, but is not copied. If the application writes to it, move it into a directory, bind that, and repeat the command");
+            let text = "it has changed since its container was created, but is not copied, and a task cannot write to it. If the application does, move it into a directory, and bind that";
+            report.refuse(&format!("file {}", bind.source), &bind.source, text);
         }
         paths.insert(bind.source.clone());
     }

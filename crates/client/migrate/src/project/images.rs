@@ -2,7 +2,7 @@
 
 use super::Run;
 use super::layout::image_name;
-use crate::copy::images::{inspect, load};
+use crate::copy::images::{inspect, load_all};
 use crate::decide::images::is_same;
 use crate::report::Level;
 use api_types::image::{Declared, DistributionInspect, Image};
@@ -32,7 +32,7 @@ impl Run<'_> {
         // If containers have different images under one name, the newest counts.
         containers.sort_by_key(|it| it.created);
         for container in containers {
-            let details = old.inspect(&container.id, false).await?;
+            let details = old.inspect(&container.id).await?;
             let name = image_name(&old.project.name, container, &details.unwrap_or_default());
             used.insert(name, &container.image_id);
         }
@@ -77,48 +77,66 @@ impl Run<'_> {
     }
 
     /// A deploy takes what a tag means in its registry by then. A later major version may not open the data.
+    ///
+    /// A digest does not show that an image was pulled or pushed: containerd's store gives one to each.
     async fn is_in_registry(&mut self, name: &str, reference: &Reference, image: &Image) -> bool {
-        let object = &format!("image {name}");
         let pulled = image
             .repo_digests
             .iter()
             .flat_map(|it| Reference::parse(it));
         let pulled = pulled.filter(|it| it.name == reference.name);
         let digests = Vec::from_iter(pulled.filter_map(|it| it.digest));
-        let Some(digest) = digests.first() else {
+        if digests.is_empty() {
             return false;
-        };
-        let path = format!("/distribution/{}/json", escape(&reference.to_string()));
-        let found: Result<DistributionInspect> = self.session.client.get(&path, &[]).await;
-        let pin = format!("write 'image: {reference}@{digest}'");
-        match &found {
-            Ok(found) if digests.contains(&found.descriptor.digest) => {}
-            Ok(_) => {
-                self.moved_tags.insert(name.to_owned());
-                self.report.add(Level::Step, object, format!(
-                    "its tag now means another image than the one that wrote the data. To keep that one, {pin}"
-                ));
-            }
-            Err(_) => self.report.add(Level::Note, object, format!(
-                "no registry has answered for it. If one answers the deploy, the tag may mean a newer image; to prevent that, {pin}"
-            )),
         }
-        found.is_ok()
+        let client = &self.session.client;
+        let digest_of = async |name: String| {
+            let path = format!("/distribution/{}/json", escape(&name));
+            let found = client.get::<DistributionInspect>(&path, &[]).await;
+            found.ok().map(|it| it.descriptor.digest)
+        };
+        match digest_of(reference.to_string()).await {
+            Some(tagged) if digests.contains(&tagged) => return true,
+            Some(_) => {}
+            None => return false,
+        }
+        for digest in &digests {
+            if digest_of(format!("{}@{digest}", reference.name))
+                .await
+                .is_some()
+            {
+                self.moved_tags.insert(name.to_owned());
+                self.report.add(Level::Step, &format!("image {name}"), format!(
+                    "its tag now means another image than the one that wrote the data. To keep that one, write 'image: {reference}@{digest}'"
+                ));
+                return true;
+            }
+        }
+        false
     }
 
-    pub(super) async fn copy_image(&mut self, Wanted(reference, image): &Wanted) -> Result<()> {
-        let object = format!("image {reference}");
-        if self.args.check {
-            return self
-                .session
-                .console
-                .line(format!("{object}: would be copied"));
+    /// Images with the same base go in one archive, which has each layer once.
+    pub(super) async fn copy_images(&mut self, images: &[Wanted]) -> Result<()> {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for Wanted(reference, image) in images {
+            if self.args.check {
+                (self.session.console).line(format!("image {reference}: would be copied"))?;
+                continue;
+            }
+            let tag = reference.tag.as_deref().unwrap_or("latest");
+            let group = groups.entry(image.root_fs.layers.first()).or_default();
+            group.push((image, reference.name.as_str(), tag));
         }
-        let tag = reference.tag.as_deref().unwrap_or("latest");
-        let size = load(self.session, &self.old.daemon, image, &reference.name, tag).await;
-        let size = size.map_err(|error| Error::Failed(format!("{object}: {error}")))?;
-        self.session
-            .console
-            .line(format!("{object}: copied ({size})"))
+        for group in groups.values() {
+            let names = Vec::from_iter(group.iter().map(|(_, name, tag)| format!("{name}:{tag}")));
+            let size = load_all(self.session, &self.old.daemon, group).await;
+            let failed = |error| Error::Failed(format!("image {}: {error}", names.join(", ")));
+            let mut how = format!("({})", size.map_err(failed)?);
+            for name in &names {
+                (self.session.console).line(format!("image {name}: copied {how}"))?;
+                how = format!("with {}", names[0]);
+            }
+        }
+        Ok(())
     }
 }

@@ -175,8 +175,8 @@ impl Project {
                 for (service, target) in users {
                     let containers = self.containers.iter();
                     if containers.filter(|it| service_of(it) == service).count() > 1 {
-                        report.add(Level::Note, &format!("service {service}"), format!(
-                            "its anonymous volumes at {target} are not copied, because it has several containers"
+                        report.refuse(&format!("service {service}"), &format!("{service}:{target}"), &format!(
+                            "its anonymous volumes at {target} would stay behind, because it has several containers: scale it to 1, whose volume is then copied"
                         ));
                         continue;
                     }

@@ -10,6 +10,7 @@ mod estimate;
 mod files;
 mod holes;
 mod images;
+mod layers;
 mod layout;
 mod old;
 mod plan;
@@ -24,6 +25,7 @@ mod verdict;
 mod watch;
 mod witness;
 
+pub(crate) use files::quoted;
 pub(crate) use old::Old;
 
 use crate::MigrateArgs;
@@ -121,7 +123,7 @@ pub(crate) async fn run(session: &mut Session, args: &MigrateArgs, old: &Old) ->
         session,
         args,
         old,
-        report: Report::default(),
+        report: Report::accepting(args.stack.accepted()),
         started: files::started_with(&old.project),
         is_rehearsed: false,
         moved_tags: BTreeSet::new(),
@@ -209,9 +211,7 @@ impl<'a> Run<'a> {
         if self.report.count(Level::Error) > 0 {
             return Ok(String::new());
         }
-        for image in &images {
-            self.copy_image(image).await?;
-        }
+        self.copy_images(&images).await?;
         if self.args.check {
             return self.estimate(&steps).await;
         }
@@ -300,6 +300,7 @@ impl<'a> Run<'a> {
         starts: Option<Starts>,
     ) -> Result<()> {
         self.old.stop().await?;
+        self.confirm_layers().await?;
         let starts = match starts {
             Some(starts) => starts,
             None => self.old.starts(data).await?,

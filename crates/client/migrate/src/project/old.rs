@@ -8,6 +8,7 @@ use super::layout::{Bind, Data, Origin, Project, is_up, name_of};
 use crate::docker::Docker;
 use crate::{MigrateArgs, survey};
 use api_types::container::{Container, Summary};
+use api_types::files::PathStat;
 use api_types::service::Service;
 use api_types::system::{Info, VersionInfo};
 use client::{Download, Error, Host, Result, escape};
@@ -46,6 +47,10 @@ pub(super) struct Starts(BTreeMap<String, String>, String);
 fn project_of(container: &Summary) -> Option<&str> {
     let is_of_compose = container.labels.contains_key(labels::ONE_OFF);
     is_of_compose.then(|| labels::get(&container.labels, labels::PROJECT))
+}
+
+pub(super) fn is_regular(stat: &PathStat) -> bool {
+    stat.mode & KIND_BITS == 0
 }
 
 impl Old {
@@ -127,10 +132,9 @@ impl Old {
         }
     }
 
-    pub(super) async fn inspect(&self, id: &str, with_size: bool) -> Result<Option<Container>> {
+    pub(super) async fn inspect(&self, id: &str) -> Result<Option<Container>> {
         let path = format!("/containers/{}/json", escape(id));
-        let query = [("size", if with_size { "1" } else { "0" })];
-        self.daemon.find_with(&path, &query).await
+        self.daemon.find(&path).await
     }
 
     /// Whether the daemon has a route for its files, and needs no container.
@@ -263,7 +267,7 @@ impl Old {
         let (route, at) = self.route(&Origin::Path(bind.source.clone()));
         let stat = self.daemon.stat(&route, &at).await?;
         bind.is_directory = stat.is_directory();
-        bind.modified = (stat.mode & KIND_BITS == 0).then_some(stat.mtime);
+        bind.modified = is_regular(&stat).then_some(stat.mtime);
         Ok(())
     }
 
@@ -346,7 +350,7 @@ impl Old {
             if container.state == "created" || !data.iter().any(|it| it.is_written_by(&container)) {
                 continue;
             }
-            let state = self.inspect(&container.id, false).await?;
+            let state = self.inspect(&container.id).await?;
             let state = state.and_then(|it| it.state).unwrap_or_default();
             if state.running || state.restarting {
                 return Err(has_run(name_of(&container)));

@@ -107,7 +107,7 @@ impl<'a> Run<'a> {
                     self.report.add(Level::Step, "deploy", text);
                 }
                 for original in &originals {
-                    original.health(&mut self.findings(&original.summary));
+                    original.without_checkout(&mut self.findings(&original.summary));
                 }
                 return Ok(None);
             }
@@ -152,7 +152,6 @@ impl<'a> Run<'a> {
         Findings {
             report: &mut self.report,
             service: service_of(container),
-            accepted: self.args.stack.accepted(),
             is_rehearsed: self.is_rehearsed,
         }
     }
@@ -171,7 +170,7 @@ impl<'a> Run<'a> {
         };
         let mut all = Vec::new();
         for summary in newest.values() {
-            let details = old.inspect(&summary.id, false).await?.unwrap_or_default();
+            let details = old.inspect(&summary.id).await?.unwrap_or_default();
             let image = old.daemon.image(&summary.image_id).await?;
             let near = (others.iter()).filter(|it| !networks(it).is_disjoint(&networks(summary)));
             let names = near.flat_map(|it| [name_of(it), service_of(it)]);
@@ -247,8 +246,8 @@ impl<'a> Run<'a> {
             let tar = old.small_archive(&origin, "", MAX_SETTINGS_BYTES).await;
             let to = &mut self.findings(container);
             let Some(mut theirs) = tar.and_then(|it| settings(&it).ok()) else {
-                to.warns(&format!(
-                    "its files at {target} could not be compared with the checkout"
+                to.fails(target, &format!(
+                    "its files at {target} could not be compared with the checkout, which may lack some: see that root can read them, and that they are only settings"
                 ));
                 continue;
             };

@@ -1,15 +1,13 @@
 //! Finds a project's data on its host, and names what is left behind.
 
-use super::layout::{Data, Origin, is_up, is_within, name_of, service_of};
-use super::{Run, files, size};
+use super::layers::Search;
+use super::layout::{Data, Origin, is_up, is_within, name_of};
+use super::{Run, files};
 use crate::report::{Level, Report};
 use api_types::container::{Container, Summary};
 use api_types::volume::VolumeList;
 use client::{Error, Result};
 use std::collections::BTreeSet;
-
-/// The bytes in a container's own layer from which they are named. Most have a few caches and temporary files.
-const NOTABLE_LAYER_BYTES: i64 = 1 << 20;
 
 /// The ports that have one address although they ask for none, as with the daemon's option `ip`, which no Compose file shows.
 pub(super) fn bound_by_default<'a>(
@@ -61,6 +59,8 @@ impl Run<'_> {
         }
         let written = files::read(old).await;
         self.started.profiles.clone_from(&written.profiles);
+        let active = args.stack.files_or(self.started.clone()).profiles;
+        files::name_inactive(&written, &active, report);
         data.extend((old.project).directories(&binds, written.sources.as_ref(), report));
         files::name_the_rest(old, &written, &binds, &data, report);
         // Only now do directories have their names.
@@ -94,27 +94,16 @@ impl Run<'_> {
         Ok(data)
     }
 
-    /// Names the files in no volume, the containers that a reboot would start, and the writers that this command does not stop.
-    /// Returns those of the second kind that would then write beside the stack's tasks.
+    /// Refuses the data in no volume, and the writers that this command does not stop. Returns the containers that a reboot would
+    /// start beside the stack.
     pub(super) async fn examine_containers(&mut self, data: &[Data]) -> Result<Vec<String>> {
-        let (old, program, mut revived) = (self.old, self.old.program(), Vec::new());
+        let (old, mut revived) = (self.old, Vec::new());
         let (own, host) = (&old.project.containers, &old.info.name);
         for container in own {
-            let details = old.inspect(&container.id, true).await?.unwrap_or_default();
-            let name = name_of(container);
-            if let Some(bytes @ NOTABLE_LAYER_BYTES..) = details.size_rw {
-                self.report.add(Level::Note, &format!("service {}", service_of(container)), format!(
-                    "{} that it has written outside of its mounts are not copied; to list them, run on {host}: {program} diff {name}",
-                    size(bytes.unsigned_abs())
-                ));
-            }
-            for (port, address) in bound_by_default(container, &details) {
-                self.report.add(Level::Step, &format!("service {}", service_of(container)), format!(
-                    "its port {port} is published only at {address}, by a default of {host} or of its network: to keep it private, write that address in `ports`"
-                ));
-            }
+            let details = old.inspect(&container.id).await?.unwrap_or_default();
+            (old.examine_layer(container, Search::Thorough, &mut self.report)).await;
             if (details.host_config).is_some_and(|it| it.restart_policy.name == "always") {
-                revived.push(name);
+                revived.push(name_of(container).to_owned());
             }
         }
         if self
@@ -126,19 +115,9 @@ impl Run<'_> {
                 old.project.name
             ));
         }
-        let mut beside = Vec::new();
-        if data.iter().any(|it| self.is_in_place(it)) {
-            beside.extend(revived.drain(..).map(str::to_owned));
-        }
-        if !beside.is_empty() {
-            let text = "it becomes unless-stopped, so that no reboot starts a second writer on the stack's volumes";
-            self.report.add(Level::Note, "restart: always", text);
-        }
         if !revived.is_empty() {
-            self.report.add(Level::Step, "restart: always", format!(
-                "a reboot would start the old project again. To prevent that, run on {host}: {program} update --restart unless-stopped {}",
-                revived.join(" ")
-            ));
+            let text = "it becomes unless-stopped, so that no reboot starts the old project beside the stack";
+            self.report.add(Level::Note, "restart: always", text);
         }
         for other in old.containers().await?.iter().filter(|it| is_up(it)) {
             // Once the stack runs, its tasks write there.
@@ -153,6 +132,6 @@ impl Run<'_> {
                 ));
             }
         }
-        Ok(beside)
+        Ok(revived)
     }
 }

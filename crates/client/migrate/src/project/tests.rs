@@ -1,4 +1,5 @@
 mod archives;
+mod host;
 mod plan;
 mod rehearsal;
 
@@ -182,6 +183,7 @@ fn each_volume_of_the_project_is_copied_or_named() {
     let report = report.text();
     for phrase in [
         "web: its anonymous volumes at /var/db",
+        "or pass --accept web:/var/db",
         "share: it is not copied",
         "bound: it becomes a plain",
     ] {

@@ -109,7 +109,7 @@ impl Run<'_> {
             if replicas.count() > 1 || !container.mounts.iter().any(|it| it.rw) {
                 continue;
             }
-            let details = self.old.inspect(&container.id, false).await?;
+            let details = self.old.inspect(&container.id).await?;
             let name = details.and_then(|it| it.config).map(|it| it.hostname);
             let service = compose::stack::service_name(&project.name, service);
             let key = format!("{MIGRATED_HOST_NAME}{service}");

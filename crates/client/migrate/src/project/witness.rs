@@ -121,7 +121,6 @@ impl Run<'_> {
                 let mut findings = Findings {
                     report: &mut self.report,
                     service: service_of(container),
-                    accepted: self.args.stack.accepted(),
                     is_rehearsed: self.is_rehearsed,
                 };
                 for (target, text) in closed {
@@ -145,8 +144,9 @@ impl Run<'_> {
     async fn first_hidden(&mut self, data: &Data, contents: &Contents) -> Result<Option<String>> {
         let found = tokio::time::timeout(MAX_FIND, self.old.find_directories(&data.origin)).await;
         let Some(found) = found.unwrap_or(Ok(None))? else {
-            self.report.add(Level::Step, &format!("volume {}", data.name), format!(
-                "this version of Docker omits directories that root cannot list, and no image has a 'find' that could look for them in time: as root, see that 'find' succeeds in {}",
+            let name = format!("{}:directories", data.name);
+            self.report.refuse(&format!("volume {}", data.name), &name, &format!(
+                "this version of Docker omits directories that root cannot list, and no image has a 'find' that could look for them in time in {}: upgrade Docker to 24 or later",
                 data.from
             ));
             return Ok(None);

@@ -47,11 +47,10 @@ fn web() -> Original {
 
 /// The names for `--accept`, and `warning` if there is one.
 fn findings(accepted: &[String], find: impl Fn(&mut Findings<'_>)) -> String {
-    let mut report = Report::default();
+    let mut report = Report::accepting(accepted);
     find(&mut Findings {
         report: &mut report,
         service: "web",
-        accepted,
         is_rehearsed: true,
     });
     let text = report.text();
@@ -122,6 +121,24 @@ fn each_difference_from_the_container_is_named() {
     }
     let accepted = ["web:KEY".to_owned()];
     assert_eq!(compared(&web(), &[("~Env", json!([]))], &accepted), "");
+}
+
+#[test]
+fn a_moved_tag_and_a_port_that_a_default_keeps_private_are_refused_without_a_checkout_too() {
+    let mut old = web();
+    assert_eq!(findings(&[], |to| old.without_checkout(to)), "");
+    (old.summary.ports[0].ip, old.summary.ports[0].private_port) = ("10.1.1.1".into(), 80);
+    assert_eq!(findings(&[], |to| old.without_checkout(to)), "80");
+    for (address, expected) in [("", "80"), ("10.1.1.2", "")] {
+        let mut ports: Vec<api_types::service::PortConfig> =
+            parsed(json!([{"PublishedPort": 80, "TargetPort": 80}]));
+        ports[0].host_ip = address.into();
+        let ports = [("/EndpointSpec/Ports", json!(ports))];
+        assert_eq!(compared(&old, &ports, &[]), expected);
+    }
+    old.tag_has_moved = true;
+    let accepted = ["web:80".to_owned()];
+    assert_eq!(findings(&accepted, |to| old.without_checkout(to)), "image");
 }
 
 #[test]
