@@ -720,7 +720,7 @@ fn normal_dependencies(package: &serde_json::Value) -> BTreeSet<&str> {
 }
 
 /// Lines outside of comments and of items under `#[cfg(test)]`, with their numbers. Relies on rustfmt's indentation.
-fn code_lines(content: &str) -> Vec<(usize, &str)> {
+pub(crate) fn code_lines(content: &str) -> Vec<(usize, &str)> {
     let mut code = Vec::new();
     // Of the item that is being passed over.
     let mut test_indent = None;

@@ -11,3 +11,4 @@ mod quoted_messages;
 mod slow;
 mod support;
 mod time_limits;
+mod warnings;
