@@ -43,7 +43,7 @@ impl Slots {
         let mut waited = false;
         loop {
             let freed = self.freed.notified();
-            if let Some(slot) = self.try_take(build, available_memory) {
+            if let Some(slot) = self.try_take(build, sandbox::available_memory) {
                 if waited {
                     vertex.status(WAITING, 0, None, true);
                 }
@@ -77,10 +77,6 @@ impl Drop for Slot<'_> {
         }
         self.slots.freed.notify_waiters();
     }
-}
-
-fn available_memory() -> Option<u64> {
-    kilobytes_in("/proc/meminfo", "MemAvailable:")?.checked_mul(1024)
 }
 
 /// Reads the line with this start from a file of `/proc`.

@@ -44,7 +44,7 @@ impl Engine {
         let of_host = |key| meminfo_bytes(&meminfo, key).unsigned_abs();
         let mut usage = HostUsage {
             memory_total: of_host("MemTotal:"),
-            memory_available: of_host("MemAvailable:"),
+            memory_available: sandbox::available_memory().unwrap_or(0),
             swap_free: of_host("SwapFree:"),
             ..HostUsage::default()
         };
