@@ -17,6 +17,7 @@ mod download;
 mod error;
 mod insecure;
 mod login;
+mod manifests;
 mod mirror;
 mod push;
 pub mod reference;

@@ -70,7 +70,11 @@ impl Registries {
             .await?;
         connection.is_mirror = true;
         connection.ping().await?;
-        Ok(Repository::new(connection, reference.path()))
+        Ok(Repository::new(
+            connection,
+            reference.path(),
+            self.manifests.clone(),
+        ))
     }
 
     /// A connection to a server whose scheme is known. Nothing is sent yet.

@@ -16,6 +16,7 @@ use crate::credentials::Auth;
 use crate::digest::Digest;
 use crate::error::{Missing, RegistryError, SettingsError};
 use crate::insecure::Insecure;
+use crate::manifests::Manifests;
 use crate::mirror::Mirror;
 use crate::reference::{DEFAULT_DOMAIN, Reference};
 use crate::repository::Repository;
@@ -55,6 +56,7 @@ pub struct Registries {
     pub(crate) mirrors: RwLock<Vec<Mirror>>,
     certificates: PathBuf,
     pub(crate) silence: Duration,
+    pub(crate) manifests: Manifests,
 }
 
 impl Registries {
@@ -68,6 +70,7 @@ impl Registries {
         Ok(Self {
             insecure: RwLock::new(Insecure::parse(&settings.insecure)?),
             mirrors: RwLock::default(),
+            manifests: Manifests::default(),
             silence: settings.silence.unwrap_or(READ_TIMEOUT),
             certificates: certificates.unwrap_or_else(|| certificates::DIRECTORY.into()),
         })
@@ -115,7 +118,11 @@ impl Registries {
         let connection = self
             .connect(reference.domain(), authorization, on_wait)
             .await?;
-        Ok(Repository::new(connection, reference.path()))
+        Ok(Repository::new(
+            connection,
+            reference.path(),
+            self.manifests.clone(),
+        ))
     }
 
     /// For an insecure registry, tries unverified TLS and then plain HTTP, as Docker does.

@@ -6,6 +6,7 @@ use serde::Deserialize;
 
 use crate::digest::Digest;
 use crate::error::{Missing, RegistryError};
+use crate::manifests::Manifests;
 use crate::registries::{Connection, Request};
 use crate::retry::Attempts;
 
@@ -31,6 +32,7 @@ pub struct Document {
 pub struct Repository {
     pub(crate) connection: Connection,
     pub(crate) path: String,
+    manifests: Manifests,
 }
 
 #[derive(Deserialize)]
@@ -39,10 +41,11 @@ struct Tags {
 }
 
 impl Repository {
-    pub(crate) fn new(connection: Connection, path: &str) -> Self {
+    pub(crate) fn new(connection: Connection, path: &str, manifests: Manifests) -> Self {
         Self {
             connection,
             path: path.to_owned(),
+            manifests,
         }
     }
 
@@ -59,8 +62,7 @@ impl Repository {
         tag: &str,
         accept: &[&str],
     ) -> Result<Document, RegistryError> {
-        let path = format!("/v2/{}/manifests/{tag}", self.path);
-        self.document(&path, accept, Missing::Manifest).await
+        self.current_manifest(tag, None, accept).await
     }
 
     /// Fetches the manifest with this digest.
@@ -72,11 +74,29 @@ impl Repository {
         digest: &Digest,
         accept: &[&str],
     ) -> Result<Document, RegistryError> {
-        let path = format!("/v2/{}/manifests/{digest}", self.path);
-        checked(
-            self.document(&path, accept, Missing::Manifest).await?,
-            digest,
-        )
+        let found = self.current_manifest(digest.as_str(), Some(digest), accept);
+        checked(found.await?, digest)
+    }
+
+    /// The manifest with this tag or digest. It is fetched unless the registry confirms one that is kept.
+    async fn current_manifest(
+        &self,
+        name: &str,
+        digest: Option<&Digest>,
+        accept: &[&str],
+    ) -> Result<Document, RegistryError> {
+        let repository = format!("{}/{}", self.connection.base, self.path);
+        // After a failure, the GET gives the reason, and is repeated if that may help.
+        if self.manifests.get(&repository, digest).is_some()
+            && let Ok(Some(current)) = self.manifest_digest(name, accept).await
+            && let Some(kept) = self.manifests.get(&repository, Some(&current))
+        {
+            return Ok(kept);
+        }
+        let path = format!("/v2/{}/manifests/{name}", self.path);
+        let manifest = self.document(&path, accept, Missing::Manifest).await?;
+        self.manifests.keep(repository, &manifest);
+        Ok(manifest)
     }
 
     /// Checks that the repository has the manifest with this tag or digest. Registries do not count that as a pull.
@@ -84,6 +104,15 @@ impl Repository {
     /// # Errors
     /// Fails if the manifest does not exist or the registry rejects the request, which is not repeated.
     pub async fn find_manifest(&self, name: &str, accept: &[&str]) -> Result<(), RegistryError> {
+        self.manifest_digest(name, accept).await.map(drop)
+    }
+
+    /// As [`Repository::find_manifest`]. Returns the manifest's digest, if the registry names it.
+    async fn manifest_digest(
+        &self,
+        name: &str,
+        accept: &[&str],
+    ) -> Result<Option<Digest>, RegistryError> {
         let connection = &self.connection;
         let url = connection.url(&format!("/v2/{}/manifests/{name}", self.path))?;
         let build = |url| {
@@ -92,10 +121,9 @@ impl Repository {
                 .head(url)
                 .header(ACCEPT, accept.join(", ")))
         };
-        connection
-            .send(&url, Missing::Manifest, build)
-            .await
-            .map(drop)
+        let answer = connection.send(&url, Missing::Manifest, build).await?;
+        let digest = answer.headers().get("docker-content-digest");
+        Ok(digest.and_then(|it| Digest::parse(it.to_str().ok()?).ok()))
     }
 
     /// Fetches a small blob into memory.

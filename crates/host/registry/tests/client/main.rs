@@ -137,6 +137,35 @@ async fn outages_are_retried_and_reported() {
     assert_eq!(waits[1].time, Duration::ZERO);
 }
 
+#[tokio::test]
+async fn a_known_manifest_is_only_confirmed_until_it_changes_or_is_refused() {
+    let served = Arc::new(Mutex::new((200, "one")));
+    let shared = served.clone();
+    let mock = Mock::start(move |head| {
+        let (status, manifest) = *shared.lock().unwrap();
+        let digest = Digest::of(manifest.as_bytes());
+        Reply::new(status, if head.method == "GET" { manifest } else { "" })
+            .with(format!("Docker-Content-Digest: {digest}"))
+    });
+    let repository = repository(&mock, None).await.0.unwrap();
+    let of_tag = async || repository.manifest_of_tag("1", &[]).await;
+    let first = of_tag().await.unwrap();
+    assert_eq!(of_tag().await.unwrap(), first);
+    assert_eq!(
+        repository.manifest(&first.digest, &[]).await,
+        Ok(first.clone())
+    );
+    *served.lock().unwrap() = (200, "two");
+    assert_eq!(of_tag().await.unwrap().bytes, b"two");
+    let mut requests = mock.requests();
+    requests.retain(|head| head.path.contains("/manifests/"));
+    let methods = Vec::from_iter(requests.into_iter().map(|head| head.method));
+    assert_eq!(methods, ["GET", "HEAD", "HEAD", "HEAD", "GET"]);
+    *served.lock().unwrap() = (403, "one");
+    of_tag().await.unwrap_err();
+    repository.manifest(&first.digest, &[]).await.unwrap_err();
+}
+
 /// A registry that accepts `Bearer good`, and whose token server responds with `reply`.
 fn with_tokens(reply: impl Fn(&Head) -> Reply + Send + Sync + 'static) -> Mock {
     Mock::start(move |head| {
