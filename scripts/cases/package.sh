@@ -44,7 +44,7 @@ test "$(pids)" = "$before"
 docker service update -f --quiet web
 docker service ps web
 test "$(pids)" != "$before"
-ls /usr/share/man/man1/starling-service-update.1.gz
+ls /usr/share/man/man1/starling-service-update.1.gz /etc/needrestart/conf.d/starling.conf
 mkdir /tmp/grace
 docker service create --name slow --quiet --mount type=bind,src=/tmp/grace,dst=/grace --stop-grace-period 30s box:1 \
     sh -c 'trap "sleep 3; echo THE-HOST-SHUT-DOWN-WITH-GRACE >/grace/said; exit" TERM; while :; do sleep 1; done'

@@ -59,6 +59,7 @@ put 600 "$launcher" "$launcher_text"
 put 755 /usr/lib/starling/docker-names "$docker_names_text"
 if has_systemd; then
     put_units
+    put 644 /etc/needrestart/conf.d/starling.conf "$needrestart_text"
     put 644 /etc/systemd/system/starling.service.d/10-machine.conf "[Service]
 ExecStart=
 ExecStart=/bin/sh $launcher -H fd://

@@ -31,6 +31,7 @@ const UNITS: [(&str, &str); 3] = [
 ];
 const POSTINST: &str = packaged!("postinst").1;
 const DOCKER_NAMES: &str = packaged!("docker-names").1;
+const NEEDRESTART: &str = packaged!("needrestart.conf").1;
 const START: &str = include_str!("start.sh");
 const INSTALL: &str = include_str!("install.sh");
 
@@ -56,6 +57,7 @@ pub(crate) async fn install(
         ("flags", &machine.engine.flags()),
         ("launcher_text", &machine.engine.launcher()),
         ("docker_names_text", DOCKER_NAMES),
+        ("needrestart_text", NEEDRESTART),
     ];
     let said = Facts(login.run_as_root(&script(&variables)).await?);
     if !facts.has("systemd") {
