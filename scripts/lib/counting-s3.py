@@ -1,6 +1,9 @@
 """An S3 server in memory, on port 9000 of the loopback device. `GET /counts` returns what it has served since the last such request.
 
 `GET /counts?delay=MILLISECONDS` also delays each later answer.
+
+Where providers differ, it behaves as the strictest one: a write needs a length, as on Amazon and Ceph, and the deletion of a missing file
+fails, as on Google. The entries of a list have the fields of Amazon's, and so their size.
 """
 
 import collections
@@ -14,14 +17,19 @@ counts = collections.Counter()
 settings = {}
 
 
-def page(prefix, after, delimiter):
+def entry(key):
+    fields = f"<LastModified>2026-01-01T00:00:00.000Z</LastModified><ETag>&quot;{'0' * 32}&quot;</ETag><Size>{len(files[key])}</Size>"
+    return f"<Contents><Key>{key}</Key>{fields}<StorageClass>STANDARD</StorageClass></Contents>"
+
+
+def page(prefix, after, delimiter, size):
     keys = sorted(key for key in list(files) if key.startswith(prefix) and key > after)
     folders = {prefix + key[len(prefix) :].split("/")[0] for key in keys if delimiter and "/" in key[len(prefix) :]}
     keys = [key for key in keys if not (delimiter and "/" in key[len(prefix) :])]
-    entries = [f"<Contents><Key>{key}</Key><Size>{len(files[key])}</Size></Contents>" for key in keys[:PAGE]]
+    entries = [entry(key) for key in keys[:size]]
     entries += [f"<CommonPrefixes><Prefix>{folder}/</Prefix></CommonPrefixes>" for folder in sorted(folders)]
-    if len(keys) > PAGE:
-        entries.append(f"<IsTruncated>true</IsTruncated><NextContinuationToken>{keys[PAGE - 1]}</NextContinuationToken>")
+    if len(keys) > size:
+        entries.append(f"<IsTruncated>true</IsTruncated><NextContinuationToken>{keys[size - 1]}</NextContinuationToken>")
     return f"<ListBucketResult>{''.join(entries)}</ListBucketResult>".encode()
 
 
@@ -50,8 +58,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.answer("PUT", 200)
 
     def do_DELETE(self):
-        files.pop(self.parts()[0], None)
-        self.answer("DELETE", 204)
+        if files.pop(self.parts()[0], None) is None:
+            self.answer("DELETE", 404, b"<Code>NoSuchKey</Code>")
+        else:
+            self.answer("DELETE", 204)
 
     def do_GET(self):
         key, query = self.parts()
@@ -61,12 +71,14 @@ class Handler(http.server.BaseHTTPRequestHandler):
             settings.update(query)
             self.answer(None, 200, text.encode())
         elif "list-type" in query:
-            self.answer("LIST", 200, page(query.get("prefix", ""), query.get("continuation-token", ""), "delimiter" in query))
+            size = int(query.get("max-keys", PAGE))
+            self.answer("LIST", 200, page(query.get("prefix", ""), query.get("continuation-token", ""), "delimiter" in query, size))
         elif key not in files:
             self.answer("GET", 404, b"<Code>NoSuchKey</Code>")
         elif "Range" in self.headers:
             first, last = map(int, self.headers["Range"].removeprefix("bytes=").split("-"))
-            self.answer("GET", 206, files[key][first : last + 1])
+            part = files[key][first : last + 1]
+            self.answer("GET", 206 if part else 416, part or b"<Code>InvalidRange</Code>")
         else:
             self.answer("GET", 200, files[key])
 

@@ -231,7 +231,9 @@ pub fn stretch_reason(stretched_by: &str) -> &str {
     match stretched_by {
         "cpu" => "minutes would take over a tenth of a core",
         "pause" => "each pauses the writers for over a second",
-        "uploads" => "minutes would upload over 10 GB a day",
+        "uploads" => {
+            "minutes would upload over 10 GB, download over 1 GB or make over 60,000 requests a day"
+        }
         "untracked" => "the volume's writes are not tracked",
         other => other,
     }

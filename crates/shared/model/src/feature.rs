@@ -207,6 +207,7 @@ features! {
     Queues:           "requests that wait for a successor",   V0_8, Managers;
     UnsavedWrites:    "a store's memory in the history of failovers", V0_8, Managers;
     FormerPorts:      "the ports and routes of outdated tasks", V0_8, Managers;
+    BucketVersions:   "the record that a bucket keeps versions", V0_8, Managers;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -2,11 +2,14 @@
 
 mod tree;
 
+pub use tree::FileList;
+
 use crate::s3::{S3Folder, S3Settings};
 use crate::{Archive, BackupFile, Lock, retention};
-use model::volume::backup::Location;
+use model::volume::backup::{Location, Traffic};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The start of the name of the file that tests a destination. The cluster's ID follows.
 const PROBE: &str = "starling-probe-";
@@ -84,6 +87,17 @@ impl DestinationClient {
         self
     }
 
+    /// What this client has asked of a bucket so far. A directory charges for nothing.
+    pub fn traffic(&self) -> Traffic {
+        match &self.0 {
+            Kind::S3(folder) => Traffic {
+                requests: folder.requests.load(Relaxed),
+                downloaded: folder.downloaded.load(Relaxed),
+            },
+            Kind::Directory(_) => Traffic::default(),
+        }
+    }
+
     /// The backups that a schedule has encrypted with age, oldest first.
     ///
     /// # Errors
@@ -102,8 +116,17 @@ impl DestinationClient {
         self.probe_for(cluster, false).await
     }
 
+    /// Tries every kind of request that the repositories of volumes need. Returns whether it keeps versions.
+    pub(crate) async fn probe_for_volumes(&self, id: &str) -> Result<bool> {
+        self.probe_for(id, true).await?;
+        match &self.0 {
+            Kind::S3(folder) => folder.probe_repository(id).await,
+            Kind::Directory(_) => Ok(false),
+        }
+    }
+
     /// With `has_volumes`, it also tries the other requests that their restore needs.
-    pub(crate) async fn probe_for(&self, cluster: &str, has_volumes: bool) -> Result<()> {
+    async fn probe_for(&self, cluster: &str, has_volumes: bool) -> Result<()> {
         // It is not created, because a share that is not mounted looks the same.
         if let Kind::Directory(directory) = &self.0
             && !on_disk("find", directory.clone(), disk::exists).await?
@@ -186,7 +209,7 @@ impl DestinationClient {
 
     async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
         match &self.0 {
-            Kind::S3(folder) => folder.put(name, bytes).await,
+            Kind::S3(folder) => folder.put(name, bytes).await.map(drop),
             // A missing directory is not created: it may be on a file system that is not mounted.
             Kind::Directory(dir) => {
                 let write = move |path: &Path| disk::replace(path, disk::PRIVATE).write(bytes);
@@ -204,7 +227,7 @@ impl DestinationClient {
 
     async fn delete(&self, name: &str) -> Result<()> {
         match &self.0 {
-            Kind::S3(folder) => folder.delete(name).await,
+            Kind::S3(folder) => folder.delete(name).await.map(drop),
             Kind::Directory(dir) => {
                 on_disk("delete", dir.join(name), |it| std::fs::remove_file(it)).await
             }

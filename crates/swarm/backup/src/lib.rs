@@ -20,7 +20,7 @@ mod s3;
 mod state;
 
 pub use archive::{Archive, ArchiveError, Header, MAX_BYTES};
-pub use destination::{DestinationClient, DestinationError};
+pub use destination::{DestinationClient, DestinationError, FileList};
 pub use encryption::{Key, KeyError, Lock, needs_passphrase, recipients_in};
 pub use newest::{BackupFile, Chosen, choose};
 pub use opening::{check_shared, has_salt, open_destination, repositories};

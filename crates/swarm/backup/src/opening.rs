@@ -33,7 +33,7 @@ pub fn open_destination(
         }
         let client = DestinationClient::at(&location)?;
         let id = format!("{:x}", backoff::random());
-        client.probe_for(&id, true).await?;
+        let keeps_versions = client.probe_for_volumes(&id).await?;
         let destination = match first_keys(&client).await? {
             Some((name, files)) => {
                 let open = move || {
@@ -66,6 +66,7 @@ pub fn open_destination(
         }
         Ok(Destination {
             location,
+            keeps_versions,
             ..destination
         })
     })

@@ -1,11 +1,12 @@
 //! A folder of an S3 bucket, addressed in path style or in virtual-hosted style.
 
 mod answer;
+mod probe;
 mod retries;
 #[cfg(test)]
 mod tests;
 
-use crate::DestinationError;
+use crate::{DestinationError, FileList};
 use answer::Page;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use md5::{Digest, Md5};
@@ -15,8 +16,8 @@ use reqwest::{Certificate, Client, RequestBuilder, StatusCode, Url, redirect};
 use retries::{Fault, Retries};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use std::borrow::Cow;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -73,6 +74,29 @@ pub(crate) struct S3Folder {
     folder: String,
     pub(crate) retries: Retries,
     has_answered: AtomicBool,
+    pub(crate) requests: AtomicU64,
+    /// The bytes of the answers' bodies.
+    pub(crate) downloaded: AtomicU64,
+}
+
+/// What a list asks for.
+#[derive(Clone, Copy, Default)]
+struct ListQuery<'a> {
+    prefix: &'a str,
+    delimiter: Option<&'a str>,
+    /// The files on a page, instead of the server's default.
+    page_size: Option<usize>,
+    /// No further page is fetched once all names before this one are known.
+    until: Option<&'a str>,
+}
+
+impl ListQuery<'_> {
+    fn of(prefix: &str) -> ListQuery<'_> {
+        ListQuery {
+            prefix,
+            ..ListQuery::default()
+        }
+    }
 }
 
 type Result<T> = std::result::Result<T, DestinationError>;
@@ -116,10 +140,13 @@ impl S3Folder {
             folder: parts.flat_map(|part| [part, "/"]).collect(),
             retries: Retries::FEW,
             has_answered: AtomicBool::new(false),
+            requests: AtomicU64::new(0),
+            downloaded: AtomicU64::new(0),
         })
     }
 
-    pub(crate) async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
+    /// Returns the headers of the answer.
+    pub(crate) async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<HeaderMap> {
         let key = format!("{}{name}", self.folder);
         let digest = move || (BASE64_STANDARD.encode(Md5::digest(&bytes)), bytes);
         let (md5, bytes) = isolation::plain::spawn_blocking(digest).await?;
@@ -134,7 +161,7 @@ impl S3Folder {
             request.header("content-md5", &md5).body(bytes.clone())
         };
         let sent = self.send("write", &key, request, MAX_MESSAGE_BYTES).await;
-        sent.map(drop)
+        Ok(sent?.headers)
     }
 
     /// Reads a file that should have `size` bytes. Of a longer one, it returns one byte more.
@@ -142,15 +169,21 @@ impl S3Folder {
         let key = format!("{}{name}", self.folder);
         let action = self.bucket.get_object(Some(&self.credentials), &key);
         let request = || self.client.get(action.sign(SIGNATURE_VALIDITY));
-        self.send("read", &key, request, size + 1).await
+        Ok(self.send("read", &key, request, size + 1).await?.body)
     }
 
-    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
+    /// Deletes a file, if it exists. Returns the headers of the answer.
+    pub(crate) async fn delete(&self, name: &str) -> Result<HeaderMap> {
         let key = format!("{}{name}", self.folder);
         let action = self.bucket.delete_object(Some(&self.credentials), &key);
         let request = || self.client.delete(action.sign(SIGNATURE_VALIDITY));
-        let sent = self.send("delete", &key, request, MAX_MESSAGE_BYTES).await;
-        sent.map(drop)
+        let answer = self.exchange("delete", &key, request, MAX_MESSAGE_BYTES);
+        let answer = answer.await?;
+        // Amazon answers the deletion of a missing file with a success, and Google with an error.
+        match answer.status.is_success() || answer.lacks_file() {
+            true => Ok(answer.headers),
+            false => Err(self.refused("delete", &key, &answer)),
+        }
     }
 
     /// Reads up to `limit` bytes of a file, from its start or from `offset`. Returns `None` if it does not exist.
@@ -179,43 +212,59 @@ impl S3Folder {
                 }
             }
             StatusCode::RANGE_NOT_SATISFIABLE => Ok(Some(Vec::new())),
-            StatusCode::NOT_FOUND if answer::lacks_file(&answer.text()) => Ok(None),
+            _ if answer.lacks_file() => Ok(None),
             _ => Err(self.refused("read", &key, &answer)),
         }
     }
 
     pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<String>> {
-        let files = self.pages(prefix, None).await?.files;
+        let files = self.pages(ListQuery::of(prefix)).await?.files;
         Ok(files.into_iter().map(|(name, _)| name).collect())
     }
 
-    /// The names that begin with `prefix`, and the sizes of their files.
-    pub(crate) async fn sizes(&self, prefix: &str) -> Result<Vec<(String, u64)>> {
-        let files = self.pages(prefix, None).await?.files.into_iter();
-        let files: Option<_> = files.map(|(name, size)| Some((name, size?))).collect();
-        files.ok_or_else(|| wrong("the server's list of files lacks their sizes"))
+    /// The names that begin with `prefix`, and the sizes of their files. With `until`, the names from that one on may be
+    /// incomplete.
+    pub(crate) async fn sizes(&self, prefix: &str, until: Option<&str>) -> Result<FileList> {
+        let query = ListQuery {
+            until,
+            ..ListQuery::of(prefix)
+        };
+        let Page { files, next, .. } = self.pages(query).await?;
+        let files = files.into_iter().map(|(name, size)| Some((name, size?)));
+        let files: Option<_> = files.collect();
+        Ok(FileList {
+            files: files.ok_or_else(|| wrong("the server's list of files lacks their sizes"))?,
+            is_cut: next.is_some(),
+        })
     }
 
     pub(crate) async fn folders(&self) -> Result<Vec<String>> {
-        Ok(self.pages("", Some("/")).await?.folders)
+        let query = ListQuery {
+            delimiter: Some("/"),
+            ..ListQuery::default()
+        };
+        Ok(self.pages(query).await?.folders)
     }
 
-    /// All pages of a list as one, with names that are relative to the folder.
-    async fn pages(&self, prefix: &str, delimiter: Option<&str>) -> Result<Page> {
+    /// The pages of a list as one, with names that are relative to the folder.
+    async fn pages(&self, query: ListQuery<'_>) -> Result<Page> {
         let (mut all, mut room) = (Page::default(), MAX_LIST_BYTES);
         for _ in 0..MAX_PAGES {
             let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
             // Servers differ in how they apply this encoding, and XML can carry the names as they are.
             action.query_mut().remove("encoding-type");
-            action.with_prefix(format!("{}{prefix}", self.folder));
-            if let Some(delimiter) = delimiter {
+            action.with_prefix(format!("{}{}", self.folder, query.prefix));
+            if let Some(delimiter) = query.delimiter {
                 action.with_delimiter(delimiter);
+            }
+            if let Some(size) = query.page_size {
+                action.with_max_keys(size);
             }
             if let Some(token) = all.next.take() {
                 action.with_continuation_token(token);
             }
             let request = || self.client.get(action.sign(SIGNATURE_VALIDITY));
-            let page = self.send("list", &self.folder, request, room).await?;
+            let page = self.send("list", &self.folder, request, room).await?.body;
             if page.len() == room {
                 break;
             }
@@ -233,7 +282,7 @@ impl S3Folder {
                     .extend(key.strip_suffix('/').and_then(&mut relative));
             }
             all.next = page.next;
-            if all.next.is_none() {
+            if all.next.is_none() || query.until.is_some_and(|name| all.has_all_before(name)) {
                 return Ok(all);
             }
         }
@@ -243,17 +292,17 @@ impl S3Folder {
         )))
     }
 
-    /// Returns the first `limit` bytes of the answer, if it is a success.
+    /// Returns the answer with its first `limit` bytes, if it is a success.
     async fn send(
         &self,
         verb: &str,
         key: &str,
         request: impl Fn() -> RequestBuilder,
         limit: usize,
-    ) -> Result<Vec<u8>> {
+    ) -> Result<Answer> {
         let answer = self.exchange(verb, key, request, limit).await?;
         match answer.status.is_success() {
-            true => Ok(answer.body),
+            true => Ok(answer),
             false => Err(self.refused(verb, key, &answer)),
         }
     }
@@ -270,6 +319,9 @@ impl S3Folder {
         let (mut backoff, mut attempts, mut failed_at) = (self.retries.backoff(), 0, None);
         loop {
             let answer = Answer::to(request(), limit).await;
+            let bytes = answer.as_ref().map_or(0, |it| it.body.len());
+            self.requests.fetch_add(1, Relaxed);
+            self.downloaded.fetch_add(bytes as u64, Relaxed);
             let had_answered = self.has_answered.fetch_or(answer.is_ok(), Relaxed);
             let fault = match &answer {
                 Ok(it) if it.status.is_success() => None,
@@ -343,6 +395,10 @@ impl Answer {
         };
         let range = range.to_str().ok().and_then(|it| it.strip_prefix("bytes "));
         range.and_then(|it| it.split_once('-')?.0.parse().ok()) == Some(offset)
+    }
+
+    fn lacks_file(&self) -> bool {
+        self.status == StatusCode::NOT_FOUND && answer::lacks_file(&self.text())
     }
 
     fn text(&self) -> Cow<'_, str> {

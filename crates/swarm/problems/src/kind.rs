@@ -180,6 +180,10 @@ kinds! {
         "the label takes effect";
     VolumeBackupTarget "volume-backup-target" "volumes" "A clone does not back up volumes to the original's destination"
         "the clone has its own destination";
+    BucketUnversioned "bucket-unversioned" "backup" "The bucket is not known to keep versions, so any host that makes backups can destroy them all"
+        "`backup set` finds that it keeps versions";
+    VolumeBackupStretched "volume-backup-stretched" "volumes" "A volume with `every=auto` is saved less often than each minute"
+        "its backups cost less, or it has a fixed interval";
     VolumeBackupFailed "volume-backup-failed" "volumes" "A volume's backup has failed"
         "a backup succeeds, or its service is removed";
     VolumeBackupDamaged "volume-backup-damaged" "volumes" "A check has found damage in a volume's backups, so none is deleted"
@@ -218,7 +222,7 @@ kinds! {
         "a quarter of an hour has passed";
     VolumeFailedOver "volume-failed-over" "volumes" "A volume has failed over, and its last writes are only in the old copy"
         "the retired copy is removed";
-    VolumeUnprotected "volume-unprotected" "volumes" "A claimed volume has neither a standby nor a backup"
+    VolumeUnprotected "volume-unprotected" "volumes" "A claimed volume has no standby, and is not being backed up"
         "the volume has a standby, a backup or a schedule";
     VolumesUnused "volumes-unused" "volumes" "A host that is down or removed has claimed volumes that no service mounts"
         "the host is back, or the claims are given up";

@@ -213,6 +213,7 @@ pub fn confine(all: &mut Vec<Problem>, stacks: &BTreeSet<String>) {
             Some(Kind::VolumeUnprotected | Kind::VolumeStranded | Kind::VolumeFailedOver) => {
                 continue;
             }
+            Some(Kind::VolumeBackupStretched) => continue,
             // These name only what the stack's services mount.
             Some(Kind::VolumeSplit | Kind::ReaderLeftBehind) => continue,
             Some(

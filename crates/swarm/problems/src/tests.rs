@@ -123,7 +123,7 @@ fn an_unprotected_volume_is_told_what_protect_gives_but_not_to_replace_its_label
 #[test]
 fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
     let mut store = swarm();
-    let bare = "volume data has neither a backup nor a standby, so it is lost with its host";
+    let bare = "volume data has no standby and is not being backed up, so what is written to it is lost with its host";
     assert_eq!(said(&store, HOUR), ["", bare]);
 
     let spec = ServiceSpec {
@@ -191,6 +191,37 @@ fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
         findings.is_empty() && notes.contains("is a clone"),
         "{findings}"
     );
+}
+
+#[test]
+fn a_bucket_gets_a_note_unless_it_has_shown_that_it_keeps_versions() {
+    for (is_bucket, keeps_versions) in [(true, false), (true, true), (false, false)] {
+        let (mut store, mut destination) = (swarm(), Destination::default());
+        destination.location.s3 = is_bucket.then(Default::default);
+        destination.keeps_versions = keeps_versions;
+        let set = VolumeBackupChange::SetDestination(destination.into());
+        change(&mut store, set);
+        let [findings, notes] = said(&store, HOUR);
+        assert_eq!(
+            (findings.as_str(), notes.contains("to keep versions")),
+            ("", is_bucket && !keeps_versions)
+        );
+    }
+}
+
+#[test]
+fn a_stretched_interval_is_a_note() {
+    use model::volume::backup::{Stretch, StretchedBy};
+    let store = swarm();
+    let mut claim = Claim::clone(store.claim("data").unwrap());
+    let backups = claim.backups.get_or_insert_default();
+    (backups.policy.every, backups.policy.is_auto) = (Some(HOUR), true);
+    let (every, by) = (HOUR / 12, StretchedBy::Cpu);
+    backups.last_good.get_or_insert_default().stretch = Some(Stretch { every, by });
+    let found = volumes::of_backups(&store, &claim, Timestamp(0));
+    let text =
+        "volume data gets a backup only every 5 minutes, because each takes too much CPU time";
+    assert!(matches!(&found[..], [it] if it.text == text && !it.counts()));
 }
 
 #[test]

@@ -4,7 +4,9 @@ use crate::{Kind, SWARM, on_host, since, stack_of, standbys};
 use leader::volumes::advice::{backup_label, deploy_protected, standby_label};
 use leader::volumes::backups::{check_obstacle, images, obstacle};
 use model::problem::Problem;
-use model::volume::backup::{Failure, IMAGES_REPOSITORY, RunError, VolumeBackups};
+use model::volume::backup::{
+    BACKUP_LABEL, Failure, IMAGES_REPOSITORY, RunError, Stretch, StretchedBy, VolumeBackups,
+};
 use model::volume::claim::{LocalVolume, Mounted};
 use model::volume::copies::Doubt;
 use model::volume::restore::{advice, import_command};
@@ -29,6 +31,7 @@ pub(crate) fn of_swarm(
 ) -> Vec<Problem> {
     let (state, are_on) = (&cluster.volume_backups, cluster.spec.volume_claims);
     let mut all = Vec::from_iter(of_destination(view, state));
+    all.extend(unversioned(view, state));
     if !are_on {
         all.extend(claims_off(view.services().map(AsRef::as_ref)));
     }
@@ -141,8 +144,10 @@ pub fn is_unprotected(claim: &Claim) -> bool {
 
 fn unprotected(view: &Store, claim: &Claim, state: &VolumeBackups, is_mounted: bool) -> Problem {
     let volume = &claim.volume;
-    let text =
-        format!("volume {volume} has neither a backup nor a standby, so it is lost with its host");
+    // A claim does not know the backups from before it, such as the one from which its volume was restored.
+    let text = format!(
+        "volume {volume} has no standby and is not being backed up, so what is written to it is lost with its host"
+    );
     if !is_mounted {
         let remedy = format!(
             "no service mounts it: deploy its service again, or run 'starling volume rm {volume}' if you no longer need it"
@@ -230,8 +235,8 @@ fn awaits_backups(view: &Store, claim: &Claim) -> bool {
         || (is_used && !view.has_disposable_data(claim))
 }
 
-/// The problems of a claim's backups. They are only warnings, because a missing backup breaks no service.
-fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
+/// The problems of a claim's backups. They are at most warnings, because a missing backup breaks no service.
+pub(crate) fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     let (volume, mut all) = (&claim.volume, Vec::new());
     let Some(backups) = &claim.backups else {
         return all;
@@ -243,6 +248,7 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     if let Some((text, remedy)) = model::volume::backup::shrink_problem(volume, backups) {
         all.push(Kind::VolumeShrunk.warning(volume, text, remedy));
     }
+    all.extend(backups.stretch().map(|it| stretched(volume, it)));
     if let Some((text, remedy)) = backups.check_problem(volume, now) {
         let kind = if backups.checks.error.is_none() {
             Kind::VolumeCheckOverdue
@@ -290,6 +296,37 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
         );
     }
     all
+}
+
+fn stretched(volume: &str, Stretch { every, by }: Stretch) -> Problem {
+    let why = match by {
+        StretchedBy::Cpu => "each takes too much CPU time",
+        StretchedBy::Pause => "each pauses its writers for too long",
+        StretchedBy::Traffic => "each causes too much traffic with the destination",
+        StretchedBy::Untracked => "its writes are not tracked",
+    };
+    let minutes = every.as_secs() / 60;
+    let text = format!("volume {volume} gets a backup only every {minutes} minutes, because {why}");
+    let remedy = format!(
+        "to choose the interval yourself, deploy with --backup-every, or write it in the label {BACKUP_LABEL}"
+    );
+    Kind::VolumeBackupStretched.note(volume, text, remedy)
+}
+
+/// The note about a bucket that has not shown that it keeps versions, also because it was never asked.
+fn unversioned(view: &Store, state: &VolumeBackups) -> Option<Problem> {
+    let destination = state.active_destination()?;
+    let text = format!(
+        "{} is not known to keep versions, so any host that makes backups can destroy them all",
+        destination.location.destination
+    );
+    let when = match view.has(Feature::BucketVersions) {
+        true => "",
+        false => " once the upgrade of the managers has ended",
+    };
+    let remedy = format!("turn on the bucket's versioning, and {SET_DESTINATION} again{when}");
+    (destination.location.s3.is_some() && !destination.keeps_versions)
+        .then(|| Kind::BucketUnversioned.note(SWARM, text, remedy))
 }
 
 pub(crate) fn of_destination(view: &Store, state: &VolumeBackups) -> Option<Problem> {

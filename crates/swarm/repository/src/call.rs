@@ -91,6 +91,7 @@ pub fn make_backup(
             backup: backup.ok_or_else(|| Error::other("no backup was made"))?,
             others: made.backups,
             cpu: made.cpu,
+            traffic: made.traffic,
         })
     })
 }
@@ -107,8 +108,12 @@ pub fn refresh(
 ) -> BoxFuture<'static, Result<Refreshed>> {
     let work = Work::Refresh { server, live };
     Box::pin(async move {
-        let Inventory { refreshed, cpu, .. } = run(access, work, None, progress).await?;
-        Ok(Refreshed { cpu, ..refreshed })
+        let found = run(access, work, None, progress).await?;
+        Ok(Refreshed {
+            cpu: found.cpu,
+            traffic: found.traffic,
+            ..found.refreshed
+        })
     })
 }
 

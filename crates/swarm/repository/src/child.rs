@@ -114,6 +114,7 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
         let micros = (used.user_time() + used.system_time()).num_microseconds();
         found.cpu = Duration::from_micros(micros.unsigned_abs());
     }
+    found.traffic = session.destination.traffic();
     Ok(found)
 }
 

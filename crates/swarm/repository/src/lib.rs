@@ -29,7 +29,7 @@ pub use retention::{expired, is_prune_due};
 pub use volume_fs::changes::{Mark, catalog_of};
 
 use futures_util::future::BoxFuture;
-use model::volume::backup::Progress;
+use model::volume::backup::{Progress, Traffic};
 use model::{Labels, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -170,6 +170,8 @@ pub struct Made {
     pub others: Vec<Backup>,
     /// The time that it took on a processor.
     pub cpu: Duration,
+    /// What it asked of a bucket.
+    pub traffic: Traffic,
 }
 
 /// See [`model::volume::backup::Hold`].
@@ -223,6 +225,9 @@ pub struct Inventory {
     pub refreshed: Refreshed,
     /// The time that the work took on a processor.
     pub cpu: Duration,
+    /// What it asked of a bucket.
+    #[serde(with = "protocol::TrafficCounters")]
+    pub traffic: Traffic,
 }
 
 /// The result of [`refresh`].
@@ -240,6 +245,9 @@ pub struct Refreshed {
     pub shortcut: Option<Shortcut>,
     /// The time that it took on a processor.
     pub cpu: Duration,
+    /// What it asked of a bucket.
+    #[serde(with = "protocol::TrafficCounters")]
+    pub traffic: Traffic,
 }
 
 /// What a [`refresh`] that has stored nothing passes on to its backup.
@@ -249,4 +257,6 @@ pub struct Shortcut {
     pub mark: Mark,
     /// Some of the repository's files, with their sizes.
     files: Vec<(String, u64)>,
+    /// Whether their list has ended after the packs and the holds.
+    is_cut: bool,
 }

@@ -7,7 +7,7 @@
 use crate::{Description, Inventory, Restore, Result, Shortcut};
 use model::Timestamp;
 use model::backup::S3Access;
-use model::volume::backup::{Access, KeyBytes, Location, Progress};
+use model::volume::backup::{Access, KeyBytes, Location, Progress, Traffic};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::PathBuf;
@@ -121,6 +121,13 @@ struct Counters {
     bytes: u64,
     total: u64,
     steps: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Traffic")]
+pub(crate) struct TrafficCounters {
+    requests: u64,
+    downloaded: u64,
 }
 
 #[derive(Serialize, Deserialize)]

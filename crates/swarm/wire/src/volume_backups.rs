@@ -106,7 +106,7 @@ impl Wire<objects::CheckOutcome> for CheckOutcome {
 
 messages! {
     VolumeBackups = objects::VolumeBackups { destination = target, images, images_failure }
-    Destination = objects::BackupTarget { location: LOCATION, salt, key, wrapping_key, paused }
+    Destination = objects::BackupTarget { location: LOCATION, salt, key, wrapping_key, paused, keeps_versions }
     Location = objects::BackupLocation { destination, s3 }
     ClaimBackups = objects::ClaimBackups { policy: POLICY, scheduled_since, requested, run, last_good, failure, damage: AsText, checks: OmitDefault }
     Checks = objects::BackupChecks { since, is_requested, passed, restored, passes, attempts, attempted, error: AsText }

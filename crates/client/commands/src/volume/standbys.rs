@@ -192,5 +192,5 @@ pub(super) fn unprotected(claims: &[VolumeClaim]) -> Option<String> {
         count => format!(" and {count} more"),
     };
     (!names.is_empty())
-        .then(|| format!("Note: volumes with neither a backup nor a standby: {names}{more}"))
+        .then(|| format!("Note: volumes that get neither backups nor a standby: {names}{more}"))
 }

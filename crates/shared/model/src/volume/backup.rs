@@ -17,7 +17,7 @@ pub use choice::{Chosen, Hold, Owner, StoredBackup, local_lineage};
 pub use history::{Departure, Restore};
 pub use lineage::whole_lineage;
 pub use outcome::{CheckOutcome, MAX_ERROR_CHARS, RunError};
-pub use pace::{Cost, LONGEST_INTERVAL, SHORTEST_INTERVAL, Stretch, StretchedBy};
+pub use pace::{Cost, LONGEST_INTERVAL, SHORTEST_INTERVAL, Stretch, StretchedBy, Traffic};
 pub use policy::MAX_PAUSE;
 pub use state::{damage_problem, shrink_problem};
 
@@ -125,6 +125,8 @@ pub struct Destination {
     pub wrapping_key: KeyBytes,
     /// Nothing is written or pruned. Set in a clone, which must leave the original's repositories alone.
     pub paused: bool,
+    /// Whether it is a bucket that has shown, when it was set, that it keeps deleted files as versions.
+    pub keeps_versions: bool,
 }
 
 /// What a node needs to open one repository. These keys open no other repository.

@@ -11,6 +11,14 @@ const MAX_ENTRIES: usize = 1 << 20;
 /// The levels of directories that are listed. A repository has its data in two.
 const MAX_DEPTH: usize = 2;
 
+/// The result of [`DestinationClient::repository_files`].
+pub struct FileList {
+    /// The full names and the sizes.
+    pub files: Vec<(String, u64)>,
+    /// Whether it has ended early, as it was allowed to.
+    pub is_cut: bool,
+}
+
 impl DestinationClient {
     /// The text that is appended to a file's name in a directory, together with a random number, until the file is
     /// completely written.
@@ -82,7 +90,7 @@ impl DestinationClient {
     /// If it cannot be written.
     pub async fn write(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
         let root = match &self.0 {
-            Kind::S3(folder) => return folder.put(name, bytes).await,
+            Kind::S3(folder) => return folder.put(name, bytes).await.map(drop),
             Kind::Directory(root) => root.clone(),
         };
         let random = backoff::random();
@@ -103,7 +111,7 @@ impl DestinationClient {
     /// If it cannot be deleted.
     pub async fn remove(&self, name: &str) -> Result<()> {
         let root = match &self.0 {
-            Kind::S3(folder) => return folder.delete(name).await,
+            Kind::S3(folder) => return folder.delete(name).await.map(drop),
             Kind::Directory(root) => root.clone(),
         };
         on_disk("delete", root.join(name), move |path| {
@@ -120,7 +128,8 @@ impl DestinationClient {
     pub async fn files(&self, name: &str) -> Result<Vec<(String, u64)>> {
         match &self.0 {
             Kind::S3(folder) => {
-                let (mut files, below) = (folder.sizes(name).await?, format!("{name}/"));
+                let (mut files, below) =
+                    (folder.sizes(name, None).await?.files, format!("{name}/"));
                 files.retain(|(file, _)| file == name || file.starts_with(&below));
                 Ok(files)
             }
@@ -128,14 +137,19 @@ impl DestinationClient {
         }
     }
 
-    /// All files of the repository in the sub-folder `name`, as [`DestinationClient::files`] returns them.
+    /// All files of the repository in the sub-folder `name`, as [`DestinationClient::files`] returns them. With `until`,
+    /// a long list may lack the files that do not sort before this name in the repository.
     ///
     /// # Errors
     /// As there.
-    pub async fn repository_files(&self, name: &str) -> Result<Vec<(String, u64)>> {
+    pub async fn repository_files(&self, name: &str, until: Option<&str>) -> Result<FileList> {
+        let until = until.map(|it| format!("{name}/{it}"));
         match &self.0 {
-            Kind::S3(folder) => folder.sizes(&format!("{name}/")).await,
-            Kind::Directory(root) => list_directory(root, name, MAX_DEPTH + 1).await,
+            Kind::S3(folder) => folder.sizes(&format!("{name}/"), until.as_deref()).await,
+            Kind::Directory(root) => Ok(FileList {
+                files: list_directory(root, name, MAX_DEPTH + 1).await?,
+                is_cut: false,
+            }),
         }
     }
 

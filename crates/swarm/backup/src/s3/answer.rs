@@ -45,6 +45,11 @@ impl Page {
             next,
         })
     }
+
+    /// Whether the following pages have no file that sorts before `name`. Not all servers sort their lists.
+    pub(super) fn has_all_before(&self, name: &str) -> bool {
+        self.files.last().is_some_and(|it| it.0.as_str() >= name) && self.files.is_sorted()
+    }
 }
 
 /// Whether an answer with the status 404 says that the file is missing. A missing bucket, or a server that is not S3, gives

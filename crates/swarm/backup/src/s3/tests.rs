@@ -163,7 +163,45 @@ async fn a_list_has_sizes_and_folders() {
     .await;
     assert_eq!(folder.folders().await.unwrap(), ["data"]);
     assert!(seen.try_recv().unwrap().contains("delimiter=%2F"));
-    assert_eq!(folder.sizes("").await.unwrap(), [("one".to_owned(), 7)]);
+    let files = folder.sizes("", None).await.unwrap().files;
+    assert_eq!(files, [("one".to_owned(), 7)]);
+}
+
+#[tokio::test]
+async fn a_list_ends_early_only_if_it_is_sorted_and_has_reached_the_name() {
+    let page = |name: &str, next: &str| {
+        format!(
+            "200 OK\r\n\r\n<ListBucketResult><NextContinuationToken>{next}</NextContinuationToken>\
+             <Contents><Key>a&amp;b/{name}</Key><Size>1</Size></Contents></ListBucketResult>"
+        )
+    };
+    for (first, second, pages) in [("a", "n", 2), ("a", "b", 3), ("b", "a", 4)] {
+        let answers = [
+            page(first, "t"),
+            page(second, "t"),
+            page("x", "t"),
+            page("y", ""),
+        ];
+        let (folder, _) = served(&answers.each_ref().map(String::as_str)).await;
+        let list = folder.sizes("", Some("m")).await.unwrap();
+        assert_eq!((list.files.len(), list.is_cut), (pages, pages < 4));
+        assert_eq!(folder.requests.load(Relaxed), pages as u64);
+    }
+}
+
+#[tokio::test]
+async fn deleting_a_missing_file_succeeds_but_not_in_a_missing_bucket() {
+    let (folder, _) = served(&[
+        "404 Not Found\r\n\r\n<Code>NoSuchKey</Code>",
+        "404 Not Found\r\n\r\n<Code>NoSuchBucket</Code>",
+        "404 Not Found\r\n\r\n",
+        "403 Forbidden\r\n\r\n<Code>NoSuchKey</Code>",
+    ])
+    .await;
+    folder.delete("one").await.unwrap();
+    for reason in ["NoSuchBucket", "404", "403"] {
+        assert!(folder.delete("one").await.unwrap_err().0.contains(reason));
+    }
 }
 
 #[tokio::test]

@@ -1,13 +1,24 @@
-//! Unset orders of updates, rollbacks and drains, while a manager is too old to store them.
+//! What a write does without while a manager is too old to store it: unset orders of updates, rollbacks and drains, and
+//! the record that a bucket keeps versions.
 
+use model::backup::BackupChange;
 use model::control::Write;
 use model::service::{UpdateConfig, UpdateOrder};
 use model::stack::{StackAction, StackWrite};
+use model::volume::backup::VolumeBackupChange;
 use model::{Feature, ServiceSpec};
 use std::sync::Arc;
 
 /// The write with stop-first for each unset order, if `format` requires one. Its managers have the same default.
 pub(super) fn in_format(mut write: Write, format: u32) -> Write {
+    let has_versions = Feature::BucketVersions.is_in(format);
+    match &mut write {
+        Write::Backup(BackupChange::SetUp(it)) => it.destination.keeps_versions &= has_versions,
+        Write::VolumeBackups(VolumeBackupChange::SetDestination(it)) => {
+            it.keeps_versions &= has_versions;
+        }
+        _ => {}
+    }
     if Feature::UnsetOrders.is_in(format) {
         return write;
     }
@@ -48,6 +59,21 @@ mod tests {
     use model::feature::Release;
     use model::node::DrainConfig;
     use model::stack::{DeployedService, StackDeploy};
+
+    #[test]
+    fn a_bucket_with_versions_can_be_set_while_the_managers_cannot_record_that() {
+        let writes = |keeps_versions| {
+            let mut setup = model::backup::Setup::default();
+            setup.destination.keeps_versions = keeps_versions;
+            let set = VolumeBackupChange::SetDestination(setup.destination.clone().into());
+            let set_up = BackupChange::SetUp(setup.into());
+            [Write::VolumeBackups(set), Write::Backup(set_up)]
+        };
+        for (release, is_kept) in [(Release::V0_7, false), (Release::V0_8, true)] {
+            let stored = writes(true).map(|it| in_format(it, release.format()));
+            assert_eq!(stored, writes(is_kept));
+        }
+    }
 
     /// Each kind of write that has an order.
     fn writes(order: Option<UpdateOrder>) -> [Write; 4] {

@@ -1,7 +1,7 @@
 //! Remembers what each volume's last run has cost, from which `every=auto` follows.
 
 use isolation::lock;
-use model::volume::backup::{Cost, Saved, Stretch};
+use model::volume::backup::{Cost, Saved, Stretch, Traffic};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,20 +11,22 @@ use std::time::Duration;
 pub(super) struct Costs(Arc<Mutex<BTreeMap<String, (Cost, u64)>>>);
 
 impl Costs {
-    /// Notes a run that has taken `cpu` and made these backups, and returns the interval that they need.
+    /// Notes a run that has taken `cpu`, caused `traffic` and made these backups, and returns the interval that they need.
     pub(super) fn note(
         &self,
         backups: &[(&str, &Saved)],
         mut cpu: Duration,
+        mut traffic: Traffic,
         is_periodic: bool,
     ) -> Option<Stretch> {
         let mut all = lock(&self.0);
         // Any interval has the periodic work. If all runs have it, the falling cost lets a shorter interval be tried again.
         if is_periodic {
-            cpu = cpu.min(
-                all.get(backups.first()?.0)
-                    .map_or(Duration::ZERO, |it| it.0.cpu * 3 / 4),
-            );
+            let last = all.get(backups.first()?.0).map(|it| it.0);
+            let last = last.unwrap_or_default();
+            cpu = cpu.min(last.cpu * 3 / 4);
+            traffic.requests = traffic.requests.min(last.traffic.requests * 3 / 4);
+            traffic.downloaded = traffic.downloaded.min(last.traffic.downloaded * 3 / 4);
         }
         let rewritten = |(name, saved): &(&str, &Saved)| {
             let before = all.get(*name).map_or(0, |it| it.1);
@@ -36,6 +38,7 @@ impl Costs {
             cpu,
             pause: backups.first()?.1.pause,
             rewritten: backups.iter().map(rewritten).sum(),
+            traffic,
         };
         let previous = backups
             .iter()
@@ -55,13 +58,19 @@ mod tests {
 
     #[test]
     fn the_hourly_work_stretches_nothing_and_keeps_nothing_stretched() {
-        let (costs, saved) = (Costs::default(), Saved::default());
-        let run = |is_periodic| {
-            costs
-                .note(&[("data", &saved)], Duration::from_secs(200), is_periodic)
-                .map_or(1, |it| it.every.as_secs() / 60)
-        };
-        assert_eq!([true, true, false, false, true].map(run), [1, 1, 1, 60, 30]);
+        for (seconds, requests, downloaded) in [(200, 0, 0), (0, 1400, 0), (0, 0, 23_000_000)] {
+            let (costs, saved) = (Costs::default(), Saved::default());
+            let cpu = Duration::from_secs(seconds);
+            let traffic = Traffic {
+                requests,
+                downloaded,
+            };
+            let run = |is_periodic| {
+                let stretch = costs.note(&[("data", &saved)], cpu, traffic, is_periodic);
+                stretch.map_or(1, |it| it.every.as_secs() / 60)
+            };
+            assert_eq!([true, true, false, false, true].map(run), [1, 1, 1, 60, 30]);
+        }
     }
 
     #[test]
@@ -73,7 +82,12 @@ mod tests {
                 added: added << 20,
                 ..Saved::default()
             };
-            let stretch = costs.note(&[("data", &saved)], Duration::ZERO, false);
+            let stretch = costs.note(
+                &[("data", &saved)],
+                Duration::ZERO,
+                Traffic::default(),
+                false,
+            );
             stretch.map_or(1, |it| it.every.as_secs() / 60)
         };
         assert_eq!([run(500, 500), run(1000, 500), run(1500, 500)], [1; 3]);

@@ -8,7 +8,8 @@ use super::unchanged::{LastBackup, LastBackups};
 use engine::{Engine, Snapshot, VolumeMark};
 use model::service::SERVICE_ID_LABEL;
 use model::volume::backup::{
-    Access, News, Phase, Retention, RunError, Saved, SnapshotOptions, Stretch, local_lineage,
+    Access, News, Phase, Retention, RunError, Saved, SnapshotOptions, Stretch, Traffic,
+    local_lineage,
 };
 use model::{BackupRunId, Claim, ClaimState, Labels};
 use notation::error::with_causes;
@@ -230,7 +231,12 @@ impl Run {
                     is_first: false,
                     ..saved
                 };
-                costs.note(&[(&member.part.name, &saved)], Duration::ZERO, false);
+                costs.note(
+                    &[(&member.part.name, &saved)],
+                    Duration::ZERO,
+                    Traffic::default(),
+                    false,
+                );
                 member.end(Some(saved), None);
             }
             return;
@@ -277,14 +283,15 @@ impl Run {
         }
         // The snapshot is deleted now, because it takes up space and pruning may wait long for a leader.
         drop(snapshot);
-        let (mut made, mut is_periodic) = (Vec::new(), false);
+        let (mut made, mut is_periodic, mut traffic) = (Vec::new(), false, Traffic::default());
         for (member, saved, backup) in &stored {
             cpu += member.refreshed.cpu + backup.cpu;
+            traffic = traffic + member.refreshed.traffic + backup.traffic;
             is_periodic |= member.refreshed.is_periodic;
             made.push((member.part.name.as_str(), saved));
         }
         costs.retain(|name| engine.volume(name).is_ok());
-        let stretch = costs.note(&made, cpu, is_periodic);
+        let stretch = costs.note(&made, cpu, traffic, is_periodic);
         for (member, mut saved, backup) in stored {
             let Refreshed {
                 baseline, shortcut, ..

@@ -37,10 +37,11 @@ pub(super) fn back_up(
     } = input
     {
         let mut builder = TreeBuilder::open(session, copy, live, shortcut.as_ref())?;
+        let is_known = shortcut.as_ref().is_some_and(|it| it.is_cut) && builder.is_undisturbed();
         snapshots::Listing {
             inventory: stored,
             last,
-        } = snapshots::all_beside(session, builder.snapshot_files())?;
+        } = earlier_backups(session, builder.snapshot_files(), is_known, description.at)?;
         snapshot = snapshots::describe(description, last)?;
         catalog = Some((builder.store(root, description.at, &mut snapshot)?, live));
     } else {
@@ -101,6 +102,28 @@ pub(super) fn back_up(
     };
     all.push(backup);
     Ok(all)
+}
+
+/// The backups before the one of the time `at`. With `is_known`, they need not be listed if only the newest one matters,
+/// and still exists. A prune must never follow from such a list, because somebody may have deleted any other.
+fn earlier_backups(
+    session: &Session,
+    known: &mut snapshots::SnapshotFiles,
+    is_known: bool,
+    at: Timestamp,
+) -> Result<snapshots::Listing> {
+    if is_known && known.len() > MANY_BACKUPS {
+        let listing = snapshots::among(session, known.keys().cloned().collect(), known)?;
+        if let Some(newest) = listing.inventory.backups.last()
+            && skips_upkeep(&listing.inventory, at)
+            && !session
+                .list(&format!("snapshots/{}", newest.id))?
+                .is_empty()
+        {
+            return Ok(listing);
+        }
+    }
+    snapshots::all_beside(session, known)
 }
 
 /// Verifies the packs whose turn to be read back has come since the newest backup, or since `earlier` if that is before it.

@@ -7,7 +7,7 @@ use super::lock::{self, Held};
 use super::{damage, spawn_thread};
 use crate::protocol::{self, GRACE, MESSAGE, Message};
 use crate::{Error, ErrorKind, Inventory, Result};
-use backup::{DestinationClient, RepositoryKey, file_id};
+use backup::{DestinationClient, FileList, RepositoryKey, file_id};
 use model::volume::backup::{Access, Progress};
 use rustic_core::Id;
 use rustix::event::{PollFd, PollFlags, poll};
@@ -234,23 +234,18 @@ impl Session {
         files
     }
 
-    /// Lists the whole repository, and answers later lists from that. The folders are listed in no useful order, so this
-    /// shows only that files exist, and not that one is lost.
-    pub(super) fn list_at_once(&self) -> Result<Vec<(String, u64)>> {
-        let files = self.destination.repository_files(&self.access.name);
-        let files = self.relative(self.runtime.block_on(files)?);
-        self.assume(
-            &[
-                "config",
-                "keys",
-                "snapshots",
-                "index",
-                "data",
-                damage::FOLDER,
-            ],
-            files.clone(),
-        );
-        Ok(files)
+    /// Lists the repository, and answers later lists from that. The folders are listed in no useful order, so this shows
+    /// only that files exist, and not that one is lost. With `may_cut`, a list of several pages ends at the indexes.
+    pub(super) fn list_at_once(&self, may_cut: bool) -> Result<FileList> {
+        let until = may_cut.then_some("index/");
+        let list = self.destination.repository_files(&self.access.name, until);
+        let FileList { files, is_cut } = self.runtime.block_on(list)?;
+        let (files, mut folders) = (self.relative(files), vec!["config", damage::FOLDER, "data"]);
+        if !is_cut {
+            folders.extend(["index", "keys", "snapshots"]);
+        }
+        self.assume(&folders, files.clone());
+        Ok(FileList { files, is_cut })
     }
 
     /// Answers the lists of `folders` from `files`, until this process writes to one.

@@ -143,8 +143,17 @@ pub(super) fn all(session: &Session) -> Result<Listing> {
 
 /// As [`all`], but the files in `known` are not read again. Afterwards, `known` has all intact snapshot files that exist.
 pub(super) fn all_beside(session: &Session, known: &mut SnapshotFiles) -> Result<Listing> {
+    among(session, session.ids("snapshots")?, known)
+}
+
+/// As [`all_beside`], if the repository has the snapshot files with these IDs.
+pub(super) fn among(
+    session: &Session,
+    ids: Vec<String>,
+    known: &mut SnapshotFiles,
+) -> Result<Listing> {
     let mut earlier = std::mem::take(known);
-    let reads = stream::iter(session.ids("snapshots")?).map(|id| {
+    let reads = stream::iter(ids).map(|id| {
         let cached = earlier.remove(&id);
         async move {
             match cached {

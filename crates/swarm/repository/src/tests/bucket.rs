@@ -1,4 +1,6 @@
 //! An S3 server in memory, which can refuse all changes from a chosen one on.
+//!
+//! Where providers differ, it behaves as the strictest one, like `scripts/lib/counting-s3.py`.
 
 use model::backup::S3Access;
 use model::volume::backup::Location;
@@ -16,6 +18,12 @@ pub(super) struct State {
     /// What the names of the files that cannot be read begin with.
     pub(super) unreadable: Option<&'static str>,
     pub(super) ranges: Ranges,
+    /// The most files on a page of a list, instead of 1,000.
+    pub(super) page_size: Option<usize>,
+    /// The bytes of the largest file that it accepts, as behind a proxy.
+    pub(super) max_bytes: Option<usize>,
+    /// Lines that it adds to the head of each answer.
+    pub(super) headers: &'static str,
     /// The requests so far, such as `GET data/config` or `LIST data/index`.
     pub(super) requests: Vec<String>,
     pub(super) before_request: Option<Hook>,
@@ -92,9 +100,10 @@ fn serve(stream: TcpStream, state: &Mutex<State>) -> io::Result<()> {
         );
         status = 200;
     }
+    let headers = state.headers;
     drop(state);
     let head = format!(
-        "HTTP/1.0 {status} -\r\n{range}content-length: {}\r\n\r\n",
+        "HTTP/1.0 {status} -\r\n{range}{headers}content-length: {}\r\n\r\n",
         body.len()
     );
     (&stream).write_all(&[head.as_bytes(), &body].concat())
@@ -107,10 +116,47 @@ fn between<'a>(text: &'a str, start: &str, ends: &str) -> Option<&'a str> {
         .next()
 }
 
+fn parameter(head: &str, name: &str) -> Option<String> {
+    between(head, name, "& ").map(|it| it.replace("%2F", "/"))
+}
+
+fn page(head: &str, prefix: &str, state: &State) -> String {
+    let after = parameter(head, "continuation-token=").unwrap_or_default();
+    let asked = parameter(head, "max-keys=").map(|it| it.parse().unwrap());
+    let size = asked.or(state.page_size).unwrap_or(1000);
+    // A folder has no size.
+    let mut entries = BTreeMap::new();
+    for (key, file) in &state.files {
+        match key.strip_prefix(prefix).map(|it| it.split_once('/')) {
+            Some(Some((folder, _))) if head.contains("delimiter=") => {
+                entries.insert(format!("{prefix}{folder}/"), None)
+            }
+            Some(_) => entries.insert(key.clone(), Some(file.len())),
+            None => None,
+        };
+    }
+    entries.retain(|key, _| *key > after);
+    let mut list = "<ListBucketResult>".to_owned();
+    for (key, size) in entries.iter().take(size) {
+        list += &match size {
+            Some(size) => format!("<Contents><Key>{key}</Key><Size>{size}</Size></Contents>"),
+            None => format!("<CommonPrefixes><Prefix>{key}</Prefix></CommonPrefixes>"),
+        };
+    }
+    if let Some(last) = entries
+        .keys()
+        .nth(size - 1)
+        .filter(|_| entries.len() > size)
+    {
+        list += &format!("<NextContinuationToken>{last}</NextContinuationToken>");
+    }
+    list + "</ListBucketResult>"
+}
+
 fn answer(head: &str, body: Vec<u8>, state: &mut State) -> (u16, Vec<u8>) {
     let key = between(head, "/bucket/", "?").unwrap();
-    let request = match between(head, "prefix=", "& ") {
-        Some(prefix) => format!("LIST {}", prefix.replace("%2F", "/").trim_end_matches('/')),
+    let request = match parameter(head, "prefix=") {
+        Some(prefix) => format!("LIST {}", prefix.trim_end_matches('/')),
         None => format!("{} {key}", head.split(' ').next().unwrap()),
     };
     if let Some(hook) = &mut state.before_request {
@@ -121,28 +167,26 @@ fn answer(head: &str, body: Vec<u8>, state: &mut State) -> (u16, Vec<u8>) {
     if head.starts_with("PUT") && !head.contains("content-length: ") {
         return (411, b"<Code>MissingContentLength</Code>".into());
     }
+    if state.max_bytes.is_some_and(|it| body.len() > it) {
+        return (413, Vec::new());
+    }
     if !head.starts_with("GET") {
         match &mut state.changes_left {
             Some(0) => return (403, Vec::new()),
             Some(left) => *left -= 1,
             None => {}
         }
-        match head.starts_with("PUT") {
-            true => state.files.insert(key.into(), body),
-            false => state.files.remove(key),
-        };
+        if head.starts_with("PUT") {
+            state.files.insert(key.into(), body);
+        } else if state.files.remove(key).is_none() {
+            // As Google does.
+            return (404, "<Code>NoSuchKey</Code>".into());
+        }
         return (200, Vec::new());
     }
-    if let Some(prefix) = between(head, "prefix=", "& ") {
-        let (prefix, mut list) = (prefix.replace("%2F", "/"), "<ListBucketResult>".to_owned());
-        for (key, file) in state.files.iter().filter(|it| it.0.starts_with(&prefix)) {
-            list += &format!(
-                "<Contents><Key>{key}</Key><Size>{}</Size></Contents>",
-                file.len()
-            );
-        }
+    if let Some(prefix) = parameter(head, "prefix=") {
         let status = if state.refuses_lists { 403 } else { 200 };
-        return (status, (list + "</ListBucketResult>").into());
+        return (status, page(head, &prefix, state).into());
     }
     if state.unreadable.is_some_and(|it| key.starts_with(it)) {
         return (403, Vec::new());
@@ -158,6 +202,7 @@ fn answer(head: &str, body: Vec<u8>, state: &mut State) -> (u16, Vec<u8>) {
             let end = file.len().min(last.parse::<usize>().unwrap() + 1);
             let first: usize = first.parse().unwrap();
             match state.ranges {
+                _ if first >= end => (416, "<Code>InvalidRange</Code>".into()),
                 Ranges::Misplaced => (206, file[..end - first].into()),
                 _ => (206, file[first..end].into()),
             }

@@ -112,6 +112,55 @@ async fn a_new_destination_is_tried_with_an_empty_file() {
 }
 
 #[tokio::test]
+async fn a_bucket_is_refused_for_what_only_a_later_step_would_meet() {
+    let refusal = async |bucket: &Bucket| {
+        let opened = backup::open_destination(bucket.1.clone(), "passphrase").await;
+        opened.unwrap_err().to_string()
+    };
+    let behind_nginx = Bucket::start();
+    behind_nginx.state().max_bytes = Some(1 << 20);
+    assert!(refusal(&behind_nginx).await.contains("413"));
+    assert!(behind_nginx.state().files.is_empty());
+
+    let (lagging, mut deleted) = (Bucket::start(), Vec::new());
+    lagging.state().before_request = Some(Box::new(move |request, files| {
+        deleted.extend(request.strip_prefix("DELETE ").map(str::to_owned));
+        if request.starts_with("LIST .probe") {
+            files.extend(deleted.iter().map(|it| (it.clone(), Vec::new())));
+        }
+    }));
+    assert!(refusal(&lagging).await.contains("drop a deleted file"));
+}
+
+#[tokio::test]
+async fn a_bucket_counts_as_versioned_only_if_it_numbers_a_file_and_marks_its_deletion() {
+    for (headers, expected) in [
+        ("", false),
+        ("x-amz-version-id: 7\r\n", false),
+        (
+            "x-amz-version-id: null\r\nx-amz-delete-marker: true\r\n",
+            false,
+        ),
+        ("x-amz-version-id: 7\r\nx-amz-delete-marker: true\r\n", true),
+    ] {
+        let bucket = Bucket::start();
+        bucket.state().headers = headers;
+        let opened = backup::open_destination(bucket.1.clone(), "passphrase").await;
+        assert_eq!(opened.unwrap().keeps_versions, expected, "{headers}");
+    }
+}
+
+#[tokio::test]
+async fn a_hold_succeeds_although_it_deletes_missing_files() {
+    let bucket = Bucket::start();
+    let it = Fixture::at(|_| bucket.1.clone());
+    it.write("one", "content");
+    let id = it.back_up().await.unwrap().id;
+    hold(it.access.clone(), vec![id], true).await.unwrap();
+    assert_eq!(it.list().await.unwrap()[0].hold, Some(Hold::Manual));
+}
+
+#[tokio::test]
 async fn racing_creators_leave_a_valid_repository() {
     let it = Fixture::new();
     it.write("one", "content");

@@ -7,6 +7,7 @@ mod changes;
 mod copy;
 mod costs;
 mod losses;
+mod pages;
 mod server;
 
 use super::bucket::Bucket;

@@ -62,7 +62,7 @@ enumerations! {
         Preparing = Preparing, Stopping = Stopping, Snapshot = Snapshot, Saving = Saving, Pruning = Pruning, Checking = Checking,
     }
     "what stretches the interval of backups": model::volume::backup::StretchedBy, pb::StretchedBy {
-        Cpu = Cpu, Pause = Pause, Uploads = Uploads, Untracked = Untracked,
+        Cpu = Cpu, Pause = Pause, Traffic = Uploads, Untracked = Untracked,
     }
     "the cause of a stack's revision": model::stack::StackCause, pb::StackCause {
         Deploy = Deploy, Found = Found, Rollback = Rollback, Return = Return,

@@ -89,6 +89,7 @@ fn evidence(feature: Feature) -> &'static str {
         UnsetOrders | CopiedTasks | Queues | FormerPorts => "UpdateConfig.is_order_unset ",
         UnsavedWrites => "UpdateConfig.is_order_unset ",
         ContainerDetails => "ContainerStatus.details ",
+        BucketVersions => "BackupTarget.keeps_versions ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
 }

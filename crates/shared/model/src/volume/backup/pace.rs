@@ -20,6 +20,10 @@ const TIME_PER_PAUSE: u32 = 600;
 /// The bytes that backups may upload in a day, besides those by which the volumes grow. Keeping a day of them costs
 /// cents a month, and a link of 10 Mbit/s sends them in a tenth of its time.
 const MAX_DAILY_UPLOADS: u64 = 10_000_000_000;
+/// The bytes that they may download in a day, most of which are lists. Providers charge the most for these.
+const MAX_DAILY_DOWNLOADS: u64 = 1_000_000_000;
+/// The requests that they may make in a day. That is enough for two volumes each minute.
+const MAX_DAILY_REQUESTS: u64 = 60_000;
 /// The times after a new volume's first backup at which it gets another, because its database may have been initializing.
 const FOLLOW_UPS: [Duration; 2] = [Duration::from_secs(120), Duration::from_secs(600)];
 /// A volume is new if its first backup came within this time of its claim.
@@ -41,8 +45,8 @@ pub enum StretchedBy {
     Cpu,
     /// Their pauses.
     Pause,
-    /// The bytes that they upload.
-    Uploads,
+    /// The bytes that they upload or download, or their requests.
+    Traffic,
     /// The volume's writes are not tracked, so each copies all of it.
     Untracked,
 }
@@ -56,6 +60,28 @@ pub struct Cost {
     pub pause: Duration,
     /// The bytes that it has uploaded, less those by which the volumes have grown: any interval uploads those.
     pub rewritten: u64,
+    /// What else a bucket charges for.
+    pub traffic: Traffic,
+}
+
+/// What has been asked of a bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// The number of requests.
+    pub requests: u64,
+    /// The bytes of their answers.
+    pub downloaded: u64,
+}
+
+impl std::ops::Add for Traffic {
+    type Output = Traffic;
+
+    fn add(self, other: Traffic) -> Traffic {
+        Traffic {
+            requests: self.requests + other.requests,
+            downloaded: self.downloaded + other.downloaded,
+        }
+    }
 }
 
 impl StretchedBy {
@@ -64,7 +90,7 @@ impl StretchedBy {
         match self {
             Self::Cpu => "cpu",
             Self::Pause => "pause",
-            Self::Uploads => "uploads",
+            Self::Traffic => "uploads",
             Self::Untracked => "untracked",
         }
     }
@@ -80,7 +106,11 @@ impl Stretch {
     /// The interval after two runs. Only what both have cost counts, so a first backup or one busy minute changes nothing.
     pub fn after(previous: Cost, last: Cost) -> Option<Stretch> {
         let pause = Some(previous.pause.min(last.pause)).filter(|it| *it > MAX_MINUTELY_PAUSE);
-        let bytes = previous.rewritten.min(last.rewritten);
+        let spread = |amount: fn(Cost) -> u64, daily: u64| {
+            let amount = amount(previous).min(amount(last));
+            let seconds = amount.saturating_mul(86_400) / daily;
+            (Duration::from_secs(seconds), StretchedBy::Traffic)
+        };
         let needs = [
             (
                 previous.cpu.min(last.cpu) * TIME_PER_CPU_TIME,
@@ -90,10 +120,9 @@ impl Stretch {
                 pause.unwrap_or_default() * TIME_PER_PAUSE,
                 StretchedBy::Pause,
             ),
-            (
-                Duration::from_secs(bytes / (MAX_DAILY_UPLOADS / 86_400)),
-                StretchedBy::Uploads,
-            ),
+            spread(|it| it.rewritten, MAX_DAILY_UPLOADS),
+            spread(|it| it.traffic.downloaded, MAX_DAILY_DOWNLOADS),
+            spread(|it| it.traffic.requests, MAX_DAILY_REQUESTS),
         ];
         let (needed, by) = needs.into_iter().max_by_key(|it| it.0)?;
         let step = STEPS
@@ -197,6 +226,14 @@ mod tests {
             cpu: Duration::from_millis(cpu),
             pause: Duration::from_millis(pause),
             rewritten: megabytes * 1_000_000,
+            ..Cost::default()
+        };
+        let asked = |requests, downloaded| Cost {
+            traffic: Traffic {
+                requests,
+                downloaded,
+            },
+            ..Cost::default()
         };
         for (cost, expected) in [
             (cost(6000, 1000, 6), None),
@@ -206,6 +243,9 @@ mod tests {
             // Ten scattered writes a second.
             (cost(0, 0, 77), Some((15, "uploads"))),
             (cost(0, 0, 900), Some((60, "uploads"))),
+            (asked(42, 700_000), None),
+            (asked(43, 0), Some((2, "uploads"))),
+            (asked(0, 1_500_000), Some((5, "uploads"))),
         ] {
             let stretch = Stretch::after(cost, cost);
             assert_eq!(

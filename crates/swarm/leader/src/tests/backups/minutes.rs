@@ -48,7 +48,7 @@ fn a_stack_is_saved_as_one_each_minute_unless_its_node_reports_a_cost() {
     assert_eq!(runs(&mut h, 3, None), "0+ 1+ 2+");
     let stretch = Some(Stretch {
         every: 5 * MINUTE,
-        by: StretchedBy::Uploads,
+        by: StretchedBy::Traffic,
     });
     assert_eq!(runs(&mut h, 10, stretch), "0+ 5+");
     assert_eq!(runs(&mut h, 3, None), "0+ 1+ 2+");

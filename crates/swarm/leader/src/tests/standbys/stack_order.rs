@@ -83,6 +83,37 @@ fn after_a_failover_services_wait_for_their_database_and_no_job_runs_again() {
 }
 
 #[test]
+fn after_a_failover_the_volumes_are_saved_together_once_their_tasks_run_or_after_two_minutes() {
+    let runs = |s: &Swarm| {
+        let run = |volume| Some(s.h.store.claim(volume)?.backup_run()?.id.clone());
+        ["data", "uploads"].map(run)
+    };
+    for becomes_healthy in [true, false] {
+        let mut s = shop();
+        for name in ["db", "web"] {
+            let service = s.h.store.service_by_name(name).unwrap().clone();
+            let mut spec = ServiceSpec::clone(&service.spec);
+            let label = model::volume::backup::BACKUP_LABEL;
+            spec.labels.insert(label.into(), "every=1m".into());
+            s.h.update(&service.id, spec).unwrap();
+        }
+        s.h.ask_backups(crate::tests::backups::destination("/backups", false));
+        // The failover fails this run.
+        assert!(runs(&s)[0].is_some());
+        // A first backup would otherwise still wait for its task at the end.
+        s.pass(200);
+        s.lose("a", 100);
+        assert_eq!(runs(&s), [None, None]);
+        if becomes_healthy {
+            slow(&mut s, None);
+        }
+        s.pass(if becomes_healthy { 2 } else { 60 });
+        let [data, uploads] = runs(&s);
+        assert!(data.is_some() && data == uploads, "{data:?} {uploads:?}");
+    }
+}
+
+#[test]
 fn a_start_is_delayed_for_at_most_two_minutes() {
     let mut s = shop();
     s.lose("a", START_WAIT.as_secs() as u32);

@@ -4,7 +4,7 @@ use super::Decided;
 use model::volume::backup::{
     CheckPolicy, ClaimBackups, Policy, Retention, SnapshotOptions, StretchedBy, VolumeBackupChange,
 };
-use model::{Claim, Feature, NodeId, Service, VolumeLabels, stack};
+use model::{Claim, Feature, NodeId, Service, Task, TaskState, Timestamp, VolumeLabels, stack};
 use notation::mounts::PROTECTED_LABEL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -83,7 +83,7 @@ impl<'a> Writers<'a> {
     ///
     /// No group may impose anything on another. So all must be the stack's own, have the same interval and options,
     /// and neither stop a task nor run a command. A group whose last backup has failed is saved alone, so that it does
-    /// not fail the others.
+    /// not fail the others, unless it has failed over since.
     pub(super) fn of_same_stack(&self, view: &Store, tied: &[&'a Claim]) -> Vec<Vec<&'a Claim>> {
         let of_first = |first: &'a Claim| {
             let labels = &self.slots_of(first).next()?.service.spec.labels;
@@ -112,7 +112,10 @@ impl<'a> Writers<'a> {
             kind(it) == kind(first) && it.policy.snapshot == first.policy.snapshot
         };
         let joins = |claim: &&Claim| {
-            (claim.backups.as_ref()).is_some_and(|it| it.failure.is_none() && is_alike(it))
+            let failed_over = failed_over_at(claim);
+            let is_sound =
+                |it: &ClaimBackups| it.failure.iter().all(|it| Some(it.at) <= failed_over);
+            (claim.backups.as_ref()).is_some_and(|it| is_sound(it) && is_alike(it))
                 && claim.node == tied[0].node
                 && view.stack_owns(stack, claim)
         };
@@ -135,6 +138,27 @@ impl<'a> Writers<'a> {
             }
         }
         groups
+    }
+
+    /// The volumes of the stacks in which a volume is failing over, or has done so and still lacks its task.
+    pub(super) fn of_recovering_stacks(&self, view: &Store) -> BTreeSet<&'a str> {
+        let stack_of = |slot: &Slot<'a>| stack::of(&slot.service.spec.labels);
+        let runs = |task: &Task| task.is_wanted() && task.status.state == TaskState::Running;
+        let is_recovering = |slot: &&Slot<'a>| {
+            let wants_task = !slot.service.is_idle() && !slot.service.spec.mode.is_job();
+            slot.claims.iter().any(|claim| {
+                claim.failing_over().is_some()
+                    || (wants_task
+                        && failed_over_at(claim).is_some()
+                        && !view.tasks_using(claim).any(runs))
+            })
+        };
+        let slots = self.slots.iter();
+        let stacks = BTreeSet::from_iter(slots.clone().filter(is_recovering).filter_map(stack_of));
+        slots
+            .filter(|slot| stack_of(slot).is_some_and(|it| stacks.contains(it)))
+            .flat_map(|slot| slot.claims.iter().map(|&claim| claim.volume.as_str()))
+            .collect()
     }
 
     /// The claim, and the others on its node that one slot of the service with this ID writes to as well.
@@ -213,6 +237,12 @@ impl<'a> Writers<'a> {
             ..first.unwrap_or_default().check
         }
     }
+}
+
+/// When a standby took over, if the volume's last failover has succeeded.
+pub(super) fn failed_over_at(claim: &Claim) -> Option<Timestamp> {
+    let failover = claim.standbys.as_ref()?.failover.as_ref()?;
+    failover.age.map(|_| failover.since)
 }
 
 fn keep_both(a: Retention, b: Retention) -> Retention {

@@ -2,7 +2,7 @@
 
 use super::Decided;
 use super::places::Places;
-use super::policies::Writers;
+use super::policies::{Writers, failed_over_at};
 use super::runs::{cannot_stop, has_job};
 use model::feature::Outdated;
 use model::node::Away;
@@ -13,7 +13,12 @@ use model::{
 };
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
+use std::time::Duration;
 use store::Store;
+
+/// How long after a failover a scheduled backup waits for the tasks of its stack, which start in turn. Until they run,
+/// only some volumes have tracked writes, and those would be saved at other moments than the rest.
+const RECOVERY_WAIT: Duration = orchestrator::START_WAIT;
 
 /// Why nothing can be written to the destination, if so.
 fn without_destination(view: &Store) -> Option<String> {
@@ -190,6 +195,7 @@ pub(super) fn begin(
     }
     due.sort_by_key(|it| (it.is_check || !is_requested(it.claim), it.at));
     let writers = LazyCell::new(|| Writers::of(view));
+    let recovering = LazyCell::new(|| writers.of_recovering_stacks(view));
     let mut begun = BTreeSet::new();
     // If one volume has to wait, so do those that are tied to it. This set saves finding that out again for each.
     let mut waiting = BTreeSet::new();
@@ -214,6 +220,14 @@ pub(super) fn begin(
             view.tasks_using(claim).any(is_starting).then_some(until)
         };
         if waits_until(claim).is_some_and(|until| !decided.has_come(until, now)) {
+            continue;
+        }
+        if let Some(at) = failed_over_at(claim).filter(|at| !at.is_future(now))
+            && !is_check
+            && !is_requested(claim)
+            && !decided.has_come(at + RECOVERY_WAIT, now)
+            && recovering.contains(claim.volume.as_str())
+        {
             continue;
         }
         let has_turn = !begun.contains(&claim.volume) && places.holders(claim, is_check).is_none();

@@ -245,7 +245,7 @@ fn decode(text: &str) -> Option<State> {
             salt: STANDARD.decode(stored.salt).ok()?,
             key: KeyBytes(STANDARD.decode(stored.key).ok()?),
             wrapping_key: KeyBytes(STANDARD.decode(stored.wrapping_key).ok()?),
-            paused: false,
+            ..Destination::default()
         });
     }
     state.volumes = (volumes

@@ -91,8 +91,11 @@ pub(super) async fn relocate(state: &mut Snapshot, found_at: Option<Location>) -
     if is_as_saved || has_destination(&location).await != Some(true) {
         return None;
     }
+    // A copy in another bucket need not have the versions of the original.
+    let keeps_versions = saved.keeps_versions && place(&location) == place(&saved.location);
     let cluster = Arc::make_mut(state.cluster.as_mut()?);
-    cluster.volume_backups.destination.as_mut()?.location = location;
+    let destination = cluster.volume_backups.destination.as_mut()?;
+    (destination.location, destination.keeps_versions) = (location, keeps_versions);
     Some("The destination and the credentials of this command replace those in the backup, and workers get them too. `starling backup set` changes them.".into())
 }
 

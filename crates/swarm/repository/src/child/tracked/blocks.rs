@@ -29,6 +29,8 @@ pub(super) struct BlockStore {
     stored: Stored,
     /// The repository's files as they were found. [`BlockStore::finish`] adds the new ones.
     evidence: Evidence,
+    /// Whether the repository has exactly the indexes that the catalog knows, so nobody else has stored or pruned data.
+    pub(super) is_undisturbed: bool,
     threads: usize,
 }
 
@@ -154,6 +156,7 @@ impl BlockStore {
             index: None,
             known: BTreeSet::new(),
         };
+        let is_undisturbed = (earlier.as_ref()).is_some_and(|it| it.indexes == evidence.indexes);
         match catalog.zip(earlier) {
             Some((catalog, earlier)) if earlier.holds(session, &evidence)? => {
                 (stored.known, evidence.hour) = (catalog.blobs().collect(), earlier.hour);
@@ -170,6 +173,7 @@ impl BlockStore {
             writer: Writer::new(session),
             stored,
             evidence,
+            is_undisturbed,
             threads: threads.min(MAX_THREADS),
         })
     }

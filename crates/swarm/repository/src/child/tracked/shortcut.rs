@@ -1,11 +1,18 @@
 //! What spares a frequent backup the [`refresh`](super::refresh), and an idle volume its backup. Both only list the repository.
+//!
+//! Every backup sees each pack and each index that it builds on, so that it never counts after one was lost. In a bucket,
+//! those lists are most of what it downloads. So in a repository of several pages, it lists each of them only once: the
+//! packs here, and the indexes under its lock. It takes the snapshot files from the catalog.
 
 use super::blocks::{has_content, unreadable};
 use super::catalog::{Catalog, Evidence};
 use super::refresh::{FEW_BLOCKS, each_file, seconds, timestamp};
 use crate::child::session::Session;
-use crate::child::{damage, hour_of, open, snapshots};
+use crate::child::{damage, files, hour_of, open, snapshots};
 use crate::{Error, Refreshed, Result, Shortcut};
+use backup::FileList;
+use rustic_core::FileType;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 use std::time::SystemTime;
@@ -15,6 +22,8 @@ use volume_fs::changes::{BLOCK, WHOLE, catalog_of, due_blocks};
 /// The folders that the backup after a shortcut does not list again. Only backups and prunes change what it needs of
 /// them, and it notices a prune by the indexes.
 pub(super) const KNOWN_FOLDERS: [&str; 4] = ["snapshots", "held", "restores", damage::FOLDER];
+/// Those of them that a list has in full although it was cut.
+pub(super) const FOLDERS_BEFORE_CUT: [&str; 2] = ["held", damage::FOLDER];
 
 fn is_compared_in_this_hour(catalog: &Catalog) -> bool {
     hour_of(timestamp(catalog.compared_at)) == hour_of(timestamp(SystemTime::now()))
@@ -26,19 +35,28 @@ pub(super) fn is_refresh_due(catalog: &Catalog) -> bool {
         || !catalog.evidence.as_ref().is_some_and(Evidence::is_recent)
 }
 
-/// Lists the repository. Returns its files if it has all that the catalog needs.
-fn list_if_whole(session: &Session, catalog: &Catalog) -> Result<Option<Vec<(String, u64)>>> {
+/// Lists the repository. Returns its files if it has all that the catalog needs. A list that is cut says nothing about
+/// the indexes, so `may_cut` is only for a caller whose backup compares them.
+fn list_if_whole(session: &Session, catalog: &Catalog, may_cut: bool) -> Result<Option<FileList>> {
     let Some(evidence) = catalog.evidence.as_ref().filter(|it| it.is_recent()) else {
         return Ok(None);
     };
-    let files = session.list_at_once()?;
+    let list = session.list_at_once(may_cut)?;
+    let found = match list.is_cut {
+        true => Evidence {
+            indexes: evidence.indexes.clone(),
+            packs: BTreeMap::from_iter(files::list(session, FileType::Pack)?),
+            ..Evidence::default()
+        },
+        false => Evidence::take(session, None)?,
+    };
     let is_whole = !session.list("config")?.is_empty()
         && !session.ids("keys")?.is_empty()
-        && evidence.holds(session, &Evidence::take(session, None)?)?;
+        && evidence.holds(session, &found)?;
     if !is_whole {
         session.assume(&[], Vec::new());
     }
-    Ok(is_whole.then_some(files))
+    Ok(is_whole.then_some(list))
 }
 
 /// Returns the catalog as the baseline if that leaves little for the snapshot to copy, and the repository has all of it.
@@ -88,7 +106,7 @@ pub(super) fn take(
     if bytes > FEW_BLOCKS * BLOCK || !is_tracked {
         return Ok(None);
     }
-    let Some(mut files) = list_if_whole(session, catalog)? else {
+    let Some(FileList { mut files, is_cut }) = list_if_whole(session, catalog, true)? else {
         return Ok(None);
     };
     files.retain(|(file, _)| KNOWN_FOLDERS.iter().any(|it| file.starts_with(it)));
@@ -97,6 +115,7 @@ pub(super) fn take(
         shortcut: Some(Shortcut {
             mark: changes.mark,
             files,
+            is_cut,
         }),
         ..Refreshed::default()
     }))
@@ -106,7 +125,7 @@ pub(super) fn take(
 pub(in crate::child) fn confirm(session: &Session, live: &Path, id: &str) -> Result<()> {
     let differs = || Error::other("the repository or the volume differs from the last backup");
     let catalog = Catalog::read(live).ok_or_else(differs)?;
-    if list_if_whole(session, &catalog)?.is_none()
+    if list_if_whole(session, &catalog, false)?.is_none()
         || !session.ids("snapshots")?.iter().any(|it| it == id)
     {
         return Err(differs());

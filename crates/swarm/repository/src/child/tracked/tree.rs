@@ -2,7 +2,7 @@
 
 use super::blocks::{After, BlockStore, length_of, unreadable};
 use super::catalog::{Catalog, Content, Directory};
-use super::shortcut::KNOWN_FOLDERS;
+use super::shortcut::{FOLDERS_BEFORE_CUT, KNOWN_FOLDERS};
 use crate::child::holds;
 use crate::child::session::Session;
 use crate::child::snapshots::SnapshotFiles;
@@ -61,7 +61,11 @@ impl<'a> TreeBuilder<'a> {
                 .files
                 .iter()
                 .any(|it| it.0.ends_with(holds::SHRUNK));
-            let folders = if has_shrunk { &[] } else { &KNOWN_FOLDERS[..] };
+            let folders: &[&str] = match (has_shrunk, shortcut.is_cut) {
+                (true, _) => &[],
+                (false, true) => &FOLDERS_BEFORE_CUT,
+                (false, false) => &KNOWN_FOLDERS,
+            };
             session.assume(folders, shortcut.files.clone());
         }
         let after = shortcut.map_or(After::Refresh, |_| After::Shortcut);
@@ -71,7 +75,12 @@ impl<'a> TreeBuilder<'a> {
         );
         if let Some(shortcut) = shortcut {
             // A prune by another host may have removed blobs of the directories that are left out.
-            if !store.has_all(&catalog) || catalog.hides_change(&copy.touched) {
+            if !store.has_all(&catalog) {
+                // A list that was cut does not show a lost index. Without its evidence, the catalog gets a refresh.
+                catalog.write(live)?;
+                return Err(outdated());
+            }
+            if catalog.hides_change(&copy.touched) {
                 return Err(outdated());
             }
             (catalog.directories).retain(|inode, _| !copy.touched.contains(inode));
@@ -87,6 +96,11 @@ impl<'a> TreeBuilder<'a> {
             stack: Vec::new(),
             top: OpenDirectory::default(),
         })
+    }
+
+    /// Whether nobody else has stored or pruned data since the last backup.
+    pub(in crate::child) fn is_undisturbed(&self) -> bool {
+        self.store.is_undisturbed
     }
 
     /// The snapshot files that earlier backups have read.

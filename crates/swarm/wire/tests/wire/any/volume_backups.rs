@@ -142,19 +142,20 @@ fn location() -> impl Strategy<Value = Location> {
 
 pub fn destination() -> BoxedStrategy<Destination> {
     let destination =
-        (location(), data(), data(), any::<bool>(), data()).prop_map(|it| Destination {
+        (location(), data(), data(), any::<[bool; 2]>(), data()).prop_map(|it| Destination {
             wrapping_key: KeyBytes(it.4),
             location: it.0,
             salt: it.1,
             key: KeyBytes(it.2),
-            paused: it.3,
+            paused: it.3[0],
+            keeps_versions: it.3[1],
         });
     destination.boxed()
 }
 
 fn saved() -> BoxedStrategy<Saved> {
     use model::volume::backup::{Stretch, StretchedBy::*};
-    let by = proptest::sample::select(vec![Cpu, Pause, Uploads, Untracked]);
+    let by = proptest::sample::select(vec![Cpu, Pause, Traffic, Untracked]);
     let saved = (
         id(),
         text(),
