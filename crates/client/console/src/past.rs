@@ -1,4 +1,4 @@
-//! The time to which a restore goes back, as people and logs write it.
+//! A time in the past, as people and logs write it. One that has two readings is refused.
 
 use api_types::Timestamp;
 use jiff::civil::{DateTime, Time};
@@ -17,8 +17,6 @@ pub struct Past {
     pub time: Timestamp,
     /// It in this computer's zone and in UTC.
     pub shown: String,
-    /// The other reading of a date without a zone, on a computer that is not in UTC.
-    pub warning: Option<String>,
 }
 
 impl Past {
@@ -36,12 +34,9 @@ impl Past {
         )
     }
 
-    /// The lines that say how it was understood.
-    pub fn lines(&self) -> impl Iterator<Item = String> {
-        let warning = self.warning.iter().map(|it| format!("WARNING: {it}"));
-        [format!("Asked for {}.", self.shown)]
-            .into_iter()
-            .chain(warning)
+    /// The line that says how it was understood.
+    pub fn line(&self) -> String {
+        format!("Asked for {}.", self.shown)
     }
 }
 
@@ -102,82 +97,106 @@ fn offset(text: &str) -> Option<Offset> {
     .ok()
 }
 
-/// A date with a time, or a time of day, in `zone`.
-fn civil(text: &str, now: jiff::Timestamp, zone: &TimeZone) -> Option<jiff::Timestamp> {
+/// The times at which the clocks of `zone` show this. There are two when a change of the clocks repeats or skips it.
+fn instants(clock: DateTime, zone: &TimeZone) -> Vec<jiff::Timestamp> {
+    let all = zone.to_ambiguous_timestamp(clock);
+    let mut both = Vec::from_iter([all.earlier(), all.later()].into_iter().flatten());
+    both.dedup();
+    both
+}
+
+/// The readings of a date with a time, or of a time of day, in `zone`.
+fn civil(text: &str, now: jiff::Timestamp, zone: &TimeZone) -> Option<Vec<jiff::Timestamp>> {
     if let Ok(logged) = DateTime::strptime("%d/%b/%Y:%H:%M:%S", text) {
-        return zone.to_timestamp(logged).ok();
+        return Some(instants(logged, zone));
     }
     if text.contains(['-', '/']) {
-        return zone.to_timestamp(text.replace('/', "-").parse().ok()?).ok();
+        return Some(instants(text.replace('/', "-").parse().ok()?, zone));
     }
     let zero = if text.find(':')? == 1 { "0" } else { "" };
     let today = zone
         .to_datetime(now)
         .date()
         .to_datetime(format!("{zero}{text}").parse::<Time>().ok()?);
-    let [today, yesterday] =
-        [today, today.checked_sub(1.day()).ok()?].map(|it| zone.to_timestamp(it).ok());
-    Some(
-        yesterday
-            .filter(|it| now.duration_since(*it) <= MAX_CLOCK_AGE)
-            .unwrap_or(today?),
-    )
+    let yesterday = instants(today.checked_sub(1.day()).ok()?, zone);
+    match now.duration_since(*yesterday.last()?) <= MAX_CLOCK_AGE {
+        true => Some(yesterday),
+        false => Some(instants(today, zone)),
+    }
 }
 
-fn read(text: &str, now: jiff::Timestamp, local: &TimeZone) -> Result<Past, String> {
-    let text = text.trim().trim_matches(['[', ']']);
-    let invalid = || {
-        "write for example 10m or 1d for that long ago, 06:08 for a local time of day, or '2026-01-02 15:04:05+01'".to_owned()
+fn invalid() -> String {
+    "write for example 10m or 1d for that long ago, 06:08 for a local time of day, or '2026-01-02 15:04:05+01'".to_owned()
+}
+
+/// Prints each reading in a form that has only that one.
+fn ambiguous(readings: &[jiff::Timestamp], local: &TimeZone) -> String {
+    let choice = |it: &jiff::Timestamp| {
+        let exact = it.to_zoned_datetime(local.clone());
+        let exact = exact.strftime("%Y-%m-%dT%H:%M:%S%.f%:z");
+        format!("\n  {exact}  for {}", shown(*it, local))
     };
-    let ((rest, zone), mut warning) = (split_zone(text), None);
-    let time = if text.bytes().all(|it| it.is_ascii_digit() || it == b'.') {
+    let choices = String::from_iter(readings.iter().map(choice));
+    format!("without a zone, that can be more than one time; write one of these:{choices}")
+}
+
+/// The one time that `text` means, which may be in the future. Unless it `is_local`, a date without a zone may also be in UTC.
+pub(crate) fn moment(
+    text: &str,
+    now: jiff::Timestamp,
+    local: &TimeZone,
+    is_local: bool,
+) -> Result<jiff::Timestamp, String> {
+    let text = text.trim().trim_matches(['[', ']']);
+    let (rest, zone) = split_zone(text);
+    let readings = if text.bytes().all(|it| it.is_ascii_digit() || it == b'.') {
         let (seconds, nanos) = notation::time::point(text, 0)?;
         let time = jiff::Timestamp::new(seconds, nanos as i32);
-        Some(time.unwrap_or(jiff::Timestamp::MAX))
+        Some(vec![time.unwrap_or(jiff::Timestamp::MAX)])
     } else if let Some(ago) = ago(text) {
-        now.checked_sub(ago).ok()
-    } else if zone.is_empty() && rest.contains(['-', '/']) {
-        let (time, other) = (civil(rest, now, &TimeZone::UTC), civil(rest, now, local));
-        warning = other.filter(|it| Some(*it) != time).map(|it| {
-            let offset = it.to_zoned_datetime(local.clone()).strftime("%:z");
-            format!("a date without a zone is read as UTC; as local time it would be {}: for that, add {offset}", shown(it, local))
-        });
-        time
+        now.checked_sub(ago).ok().map(|it| vec![it])
+    } else if zone.is_empty() && rest.contains(['-', '/']) && !is_local {
+        // Servers' logs have UTC, and people mean their own time.
+        let both = civil(rest, now, local).zip(civil(rest, now, &TimeZone::UTC));
+        both.map(|(own, utc)| [own, utc].concat())
     } else if zone.starts_with(['+', '-']) {
         offset(zone).and_then(|it| civil(rest, now, &TimeZone::fixed(it)))
     } else if ["z", "utc", "gmt"].contains(&&*zone.to_lowercase()) {
         civil(rest, now, &TimeZone::UTC)
     } else {
         // Abbreviations are ambiguous, so only that of this computer's zone counts. It decides in the repeated hour of autumn.
-        let time = civil(rest, now, local).ok_or_else(invalid)?;
-        let is_named = |it: &jiff::Timestamp| {
-            zone.is_empty()
-                || local
-                    .to_offset_info(*it)
-                    .abbreviation()
-                    .eq_ignore_ascii_case(zone)
-        };
-        let later = time
-            .checked_add(1.hour())
-            .ok()
-            .filter(|it| local.to_datetime(*it) == local.to_datetime(time));
-        let time = [time].into_iter().chain(later).find(is_named);
-        Some(time.ok_or_else(|| {
-            format!(
+        let mut all = civil(rest, now, local).ok_or_else(invalid)?;
+        all.retain(|it| {
+            let info = local.to_offset_info(*it);
+            zone.is_empty() || info.abbreviation().eq_ignore_ascii_case(zone)
+        });
+        if all.is_empty() {
+            return Err(format!(
                 "{zone} is not this computer's zone at that time: write its offset, such as +01"
-            )
-        })?)
+            ));
+        }
+        Some(all)
     };
-    let time = time.ok_or_else(invalid)?;
+    let mut readings = readings.unwrap_or_default();
+    readings.sort();
+    readings.dedup();
+    match readings[..] {
+        [] => Err(invalid()),
+        [only] => Ok(only),
+        _ => Err(ambiguous(&readings, local)),
+    }
+}
+
+fn read(text: &str, now: jiff::Timestamp, local: &TimeZone) -> Result<Past, String> {
+    let time = moment(text, now, local, false)?;
     if time.duration_since(now) > CLOCK_TOLERANCE {
-        let other = warning.map(|it| format!("; {it}")).unwrap_or_default();
         let asked = if time == jiff::Timestamp::MAX {
             "that".into()
         } else {
             shown(time, local)
         };
         return Err(format!(
-            "{asked} is in the future, since it is {} now{other}",
+            "{asked} is in the future, since it is {} now",
             shown(now, local)
         ));
     }
@@ -187,7 +206,6 @@ fn read(text: &str, now: jiff::Timestamp, local: &TimeZone) -> Result<Past, Stri
     Ok(Past {
         time: Timestamp::new(time.as_second(), time.subsec_nanosecond().unsigned_abs()),
         shown: shown(time, local),
-        warning,
     })
 }
 
@@ -236,11 +254,7 @@ mod tests {
             .chain(others)
         {
             let past = parsed(text).unwrap_or_else(|why| panic!("{text}: {why}"));
-            assert_eq!(
-                (past.time.to_string(), past.warning),
-                (expected.into(), None),
-                "{text}"
-            );
+            assert_eq!(past.time.to_string(), expected, "{text}");
         }
         assert_eq!(
             parsed("40s").unwrap().shown,
@@ -248,34 +262,51 @@ mod tests {
         );
     }
 
+    /// The times that the forms in a refusal mean.
+    fn choices(refusal: &str) -> Vec<String> {
+        let forms = refusal.lines().skip(1);
+        let forms = forms.filter_map(|it| it.split_whitespace().next());
+        Vec::from_iter(forms.map(|it| parsed(it).unwrap().time.to_string()))
+    }
+
     #[test]
-    fn a_date_without_a_zone_stays_utc_and_shows_both_readings() {
+    fn a_date_without_a_zone_is_refused_outside_utc_with_both_readings() {
         for text in [
             "2027-01-03",
             "2027-01-03T00",
             "2027-01-03T00:00",
             "2027/01/03 00:00:00",
+            "03/Jan/2027:00:00:00",
         ] {
-            let past = parsed(text).unwrap();
-            assert_eq!(past.time.to_string(), "2027-01-03T00:00:00Z");
-            assert!(
-                past.warning
-                    .unwrap()
-                    .ends_with("(2027-01-02 23:00:00 UTC): for that, add +01:00")
-            );
+            let both = ["2027-01-02T23:00:00Z", "2027-01-03T00:00:00Z"];
+            assert_eq!(choices(&parsed(text).unwrap_err()), both, "{text}");
         }
         let now = "2027-01-03T06:07:00Z".parse().unwrap();
-        assert_eq!(
-            read("2027-01-03", now, &TimeZone::UTC).unwrap().warning,
-            None
-        );
+        for zone in [TimeZone::UTC, TimeZone::get("Europe/London").unwrap()] {
+            let past = read("2027-01-03", now, &zone).unwrap();
+            assert_eq!(past.time.to_string(), "2027-01-03T00:00:00Z");
+        }
+    }
+
+    #[test]
+    fn an_hour_that_a_change_of_the_clocks_repeats_or_skips_is_refused() {
+        let berlin = TimeZone::get("Europe/Berlin").unwrap();
+        for day in ["2026-10-25", "2026-03-29"] {
+            let now = format!("{day}T06:00:00Z").parse().unwrap();
+            let both = ["00:30:00.5", "01:30:00.5"].map(|it| format!("{day}T{it}Z"));
+            let refusal = read("02:30:00.5", now, &berlin).unwrap_err();
+            assert_eq!(choices(&refusal), both);
+            assert!(read("03:30", now, &berlin).is_ok());
+        }
+        let all = choices(&parsed("2026-10-25 02:30").unwrap_err());
+        assert_eq!(all.len(), 3, "{all:?}");
     }
 
     #[test]
     fn the_future_and_unknown_zones_are_refused() {
         for text in [
-            "2027-01-03T07:06:20",
-            "2030-01-01",
+            "2027-01-03T07:06:20Z",
+            "2030-01-01 00:00+01",
             "-10m",
             "07:20",
             "1798956380000",
@@ -286,11 +317,6 @@ mod tests {
                 "{text}"
             );
         }
-        assert!(
-            parsed("2027-01-03T07:06:20")
-                .unwrap_err()
-                .contains("add +01:00")
-        );
         assert!(
             parsed("2027-01-03 01:00:00 IST")
                 .unwrap_err()
@@ -303,7 +329,7 @@ mod tests {
             "25:00",
             "2027-13-01",
             "1999-01-01T00:00+ä",
-            "1960-01-01",
+            "1960-01-01T00:00Z",
             "ä:",
         ] {
             assert!(parsed(text).is_err(), "{text}");

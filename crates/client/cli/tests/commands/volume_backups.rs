@@ -61,7 +61,7 @@ fn a_restore_or_a_check_succeeds_only_with_its_last_line() {
     for (last, code) in [("", 1), (r#"{"Error":"full"}"#, 1), (r#"{"Done":true}"#, 0)] {
         let first = r#"{"Backup":{"ID":"0123456789","Time":"2020-01-01T00:00:00.5Z"}}"#;
         let daemon = start("restore", move |_| json(&format!("{first}\n{last}\n")));
-        let args = "volume backup restore data --as copy --at 2021-01-01 -f";
+        let args = "volume backup restore data --as copy --at 2021-01-01T00:00Z -f";
         let cmd = run(&daemon, &Vec::from_iter(args.split(' ')));
         assert_eq!((cmd.code, cmd.out == "copy\n"), (code, code == 0));
         let named = "taking backup 01234567 of 2020-01-01T00:00:00Z (";

@@ -31,8 +31,7 @@ pub struct RestoreArgs {
     /// Only these volumes, with or without the stack's prefix
     #[arg(value_name = "VOLUME", requires = "at")]
     volumes: Vec<String>,
-    /// Take the newest backups at or before this time: 10m or 1d ago, 06:08 local time, or '2026-01-02 15:04:05+01' (UTC
-    /// without a zone)
+    /// Take the newest backups at or before this time: 10m or 1d ago, 06:08 local time, or '2026-01-02 15:04:05+01'
     #[arg(long, value_name = "TIME", value_parser = Past::parse, required_unless_present_any = ["undo", "wait"])]
     at: Option<Past>,
     #[command(flatten)]
@@ -121,7 +120,7 @@ pub(super) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()>
             false => follow_restore(session, stack, 0).await,
         };
     };
-    at.lines().for_each(|it| session.console.line_err(it));
+    session.console.line_err(at.line());
     let services: Vec<Service> = super::parts(session, "/services", stack).await?;
     let history = match session
         .client

@@ -26,6 +26,7 @@ Run this on a host that is not in a swarm. It becomes the only manager.
 
 By default the swarm is recovered after the loss of all managers: workers reconnect, and their containers keep running.
 With --clone, a separate swarm is made that has the same services and secrets, and never gets the original's workers.
+It is closed until 'starling route resume': its tasks reach only each other, and no port or route leads to them.
 
 With --hosts-lost, all former hosts are given up, and their claimed volumes and the pinned images are restored here from
 their backups. Tasks wait until their volumes are complete. The exit code is 1 if a service cannot run; repeating the
@@ -87,7 +88,7 @@ impl RestoreArgs {
 }
 
 pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()> {
-    (args.at.iter().flat_map(Past::lines)).for_each(|it| session.console.line_err(it));
+    (args.at.iter().map(Past::line)).for_each(|it| session.console.line_err(it));
     let Opened {
         header,
         archive,

@@ -26,7 +26,7 @@ struct Source {
     /// Name of the volume that was backed up
     #[arg(value_name = "VOLUME")]
     volume: String,
-    /// Take the newest backup at or before this time: 2h or 1d ago, 06:08 local time, or '2026-01-02 15:04:05+01' (UTC without a zone)
+    /// Take the newest backup at or before this time: 2h or 1d ago, 06:08 local time, or '2026-01-02 15:04:05+01'
     #[arg(long, value_name = "TIME", value_parser = Past::parse)]
     at: Option<Past>,
     /// Take the backup whose ID begins with this
@@ -68,7 +68,7 @@ impl Source {
     /// With `searches`, that is the last one that has the path.
     async fn files(&self, session: &Session, below: &str, searches: bool) -> Result<Files> {
         let at = self.at.as_ref().map(Past::query);
-        (self.at.iter().flat_map(Past::lines)).for_each(|it| session.console.line_err(it));
+        (self.at.iter().map(Past::line)).for_each(|it| session.console.line_err(it));
         let query = [
             ("at", at.as_deref()),
             ("search", searches.then_some("1")),

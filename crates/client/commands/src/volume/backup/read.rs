@@ -52,7 +52,7 @@ pub struct RestoreArgs {
     /// Name of the volume that was backed up
     #[arg(value_name = "VOLUME")]
     pub volume: String,
-    /// Take the newest backup at or before this time: 2h or 1d ago, 06:08 local time, or '2026-01-02 15:04:05+01' (UTC without a zone)
+    /// Take the newest backup at or before this time: 2h or 1d ago, 06:08 local time, or '2026-01-02 15:04:05+01'
     #[arg(long, value_name = "TIME", value_parser = Past::parse)]
     pub at: Option<Past>,
     /// Take the backup whose ID begins with this
@@ -128,7 +128,7 @@ pub(crate) async fn restore_volume(session: &mut Session, args: &RestoreArgs) ->
     let name = args.name.as_ref().unwrap_or(&args.volume);
     let from = args.name.as_ref().map(|_| args.volume.clone());
     let at = args.at.as_ref().map(Past::query);
-    (args.at.iter().flat_map(Past::lines)).for_each(|it| session.console.line_err(it));
+    (args.at.iter().map(Past::line)).for_each(|it| session.console.line_err(it));
     let values = [
         ("at", &at),
         ("id", &args.id),
