@@ -127,6 +127,42 @@ fn a_zone_takes_no_certificate_from_http_and_a_record_that_stays_behind_is_named
 }
 
 #[test]
+fn a_certificate_waits_for_its_name_and_follows_it() -> Result<()> {
+    if lacks_power_dns() {
+        return Ok(());
+    }
+    let cluster = hosts(1, 1)?;
+    let [manager, former] = ["m1", "w1"].map(|it| cluster.host(it));
+    let pebble = Pebble::beside(&cluster, former, power_dns(&cluster, former)?, false)?;
+    let point = |to: &Host| {
+        let record = format!("example.com www A {}", to.address());
+        sh(
+            former,
+            &format!(
+                "pdnsutil --config-dir=. replace-rrset {record}; pdns_control --config-dir=. purge"
+            ),
+        )
+    };
+    point(former)?;
+    manager.cli_words(&format!("swarm init {PATIENT} {}", pebble.flags()), &[])?;
+    let route = json!({"starling.route": "https://www.example.com,port=8000"});
+    echo("web", route)?.create(&manager.api())?;
+    eventually("the route says where its name leads", DEADLINE, || {
+        let leads = format!("the name leads to {}", former.address());
+        has(&manager.cli_words("route ls --format json", &[])?, &leads)
+    })?;
+    ensure!(!pebble.log().contains("Added order"), "{}", pebble.log());
+    point(manager)?;
+    eventually("the name has its certificate", DEADLINE, || {
+        ensure!(pebble.issued() == 1, "{}", pebble.log());
+        Ok(())
+    })?;
+    ensure!(!pebble.log().contains("INVALID"), "{}", pebble.log());
+    drop(pebble);
+    cluster.take_down()
+}
+
+#[test]
 fn a_provider_moves_an_address_and_a_name_and_certifies_a_wildcard() -> Result<()> {
     if lacks_power_dns() {
         return Ok(());

@@ -19,6 +19,8 @@ const PROMPT_RENEWALS: u32 = 3;
 /// The wait that remains despite an operator's renewal, after more than [`PROMPT_RENEWALS`] failures. Two such waits
 /// exceed the hour in which Let's Encrypt counts failed validations.
 const RENEWAL_WAIT: Duration = Duration::from_secs(31 * 60);
+/// The least wait of a name that the leader sees elsewhere. Let's Encrypt forgives one failed validation in 12 minutes.
+pub(super) const ELSEWHERE_WAIT: Duration = Duration::from_secs(15 * 60);
 /// The longest `Retry-After` that is followed. No limit of Let's Encrypt lasts longer.
 const MAX_RETRY_AFTER: Duration = WEEK;
 /// The certificates that Let's Encrypt issues for one name in a week.
@@ -36,8 +38,12 @@ pub const MAX_NEW_ORDERS: usize = 250;
 pub const ORDER_WINDOW: Duration = Duration::from_secs(3 * 3600);
 
 /// The wait after `count` failures in a row. Up to a quarter is added, so that names that failed together spread out.
+/// A count of 0 stands for a first order that is put off.
 pub(super) fn backoff(name: &str, count: u32) -> Duration {
-    let step = (count.max(1) as usize).min(BACKOFF_SECONDS.len());
+    if count == 0 {
+        return ELSEWHERE_WAIT;
+    }
+    let step = (count as usize).min(BACKOFF_SECONDS.len());
     let millis = BACKOFF_SECONDS[step - 1] * 1000;
     Duration::from_millis(millis + spread(name, count) % (millis / 4))
 }
@@ -89,11 +95,17 @@ pub(super) fn is_asked_for(site: &SiteCertificate, failure: &OrderFailure) -> bo
 
 /// When the wait after a failure of this name ends. An operator may shorten it, unless the server asked for it.
 fn retry_at(site: &SiteCertificate, failure: &OrderFailure) -> Timestamp {
-    let is_shortened = site.renew && !is_asked_for(site, failure);
-    match (is_shortened, failure.count <= PROMPT_RENEWALS) {
-        (false, _) => failure.retry_at,
-        (true, true) => failure.at,
-        (true, false) => failure.retry_at.min(failure.at + RENEWAL_WAIT),
+    match site.renew && !is_asked_for(site, failure) {
+        true => earliest_retry(failure),
+        false => failure.retry_at,
+    }
+}
+
+/// The end of the shortest wait after a failure that can be repeated for any length of time.
+pub(super) fn earliest_retry(failure: &OrderFailure) -> Timestamp {
+    match failure.count <= PROMPT_RENEWALS {
+        true => failure.at,
+        false => failure.retry_at.min(failure.at + RENEWAL_WAIT),
     }
 }
 

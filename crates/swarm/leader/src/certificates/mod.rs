@@ -8,17 +8,21 @@
 //! A certificate is replaced only by another. It is removed only while no route needs it.
 
 mod advice;
+mod domains;
 mod limits;
 mod requested;
+mod sights;
 mod sources;
 mod steps;
 #[cfg(test)]
 mod tests;
 
 pub use advice::{Advice, Question};
+pub use domains::{MAX_NEW_NAMES, NewNames, RESERVED_NAMES, domain};
 pub use limits::{MAX_NEW_ORDERS, MAX_WEEKLY_CERTIFICATES, ORDER_WINDOW, RecentOrders};
 pub use limits::{due_at, failure, needed_at, weekly_limit_ends};
 pub use requested::why_not_renewed;
+pub use sights::{CHALLENGES, Sight};
 pub use sources::{Pause, Source, WhyInternal, pause, sources};
 pub(crate) use steps::open_tokens;
 pub use steps::{Attempt, Failure, FailureKind, Step, Subject, begun, signed, stands_in};
@@ -30,6 +34,7 @@ use model::site_certificate::{
     AcmeAccount, CertificateChange, Order, OrderFailure, SiteCertificate,
 };
 use model::{Cluster, Timestamp};
+use sights::Sights;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,6 +61,8 @@ pub enum News {
     Failed(Box<RoutingSettings>, Failure),
     /// The server's advice on these certificates.
     Advised(Vec<(Question, Advice)>),
+    /// Where these names lead.
+    Seen(Vec<(String, Sight)>),
 }
 
 /// What to do now.
@@ -76,6 +83,7 @@ pub struct Issuance {
     directory: String,
     recent: RecentOrders,
     advised: Advised,
+    sights: Sights,
     /// The longest wait after a failure of the account that the expiry of all certificates allows.
     longest_wait: Duration,
     /// The last failure of the account.
@@ -169,6 +177,7 @@ impl Issuance {
             directory: sources::directory(view).into(),
             recent: RecentOrders::of(view),
             advised: Advised::default(),
+            sights: Sights::default(),
             longest_wait: Duration::MAX,
             account_failure,
             doubted: None,
@@ -227,7 +236,10 @@ impl Issuance {
             let waits = ordered.iter().map(|it| limits::longest_wait(it, now));
             self.longest_wait = waits.min().unwrap_or(Duration::MAX);
             match self.account(&mut pass, directory) {
-                Some(account) => self.order(&mut pass, account, &ordered),
+                Some(account) => {
+                    self.sights.follow(&mut pass, view, account, &ordered);
+                    self.order(&mut pass, view, account, &ordered);
+                }
                 None => self.show_account_failure(&mut pass, directory, &ordered),
             }
             self.advised.follow(&mut pass, directory, &ordered);
@@ -251,6 +263,11 @@ impl Issuance {
             Some(News::Advised(answers)) => {
                 for (question, advice) in answers {
                     self.advised.note(&question, advice, now);
+                }
+            }
+            Some(News::Seen(sights)) => {
+                for (host, sight) in sights {
+                    self.sights.note(&host, sight, now);
                 }
             }
             Some(News::Failed(settings, failure)) => {
@@ -320,6 +337,7 @@ impl Issuance {
     fn order(
         &mut self,
         pass: &mut Pass<'_>,
+        view: &Store,
         account: &AcmeAccount,
         sites: &[Cow<'_, SiteCertificate>],
     ) {
@@ -330,16 +348,21 @@ impl Issuance {
                 pass.set_failure(site, None);
             }
             let order = site.order.as_ref().filter(|it| it.directory == *directory);
-            let at = due_at(site, directory);
-            if pass.is_due(at) {
+            if let Some(at) = self.sights.due_at(pass, site, directory)
+                && pass.is_due(at)
+            {
                 due.push(DueSite { site, order, at });
             }
         }
         due.sort_by_key(|it| (it.order.is_none(), it.at));
-        let cluster = pass.cluster;
+        let (cluster, mut new_names) = (pass.cluster, None);
         for DueSite { site, order, .. } in due {
             let is_placed = order.is_some_and(|it| !it.url.is_empty());
             if !is_placed && !pass.is_due(self.recent.next_at()) {
+                continue;
+            }
+            let new_names = new_names.get_or_insert_with(|| NewNames::of(view));
+            if !pass.is_due(new_names.next_at(view, site)) {
                 continue;
             }
             let started = pass.start(Subject::Host(site.host.clone()), true, || {
@@ -374,6 +397,12 @@ impl Issuance {
             });
             if started && order.is_some() && !is_placed {
                 self.recent.add(pass.now);
+            }
+            if started && order.is_some() {
+                self.sights.tried(site, pass.now);
+            }
+            if pass.running.contains_key(&Subject::Host(site.host.clone())) {
+                new_names.begun(site, directory, pass.now);
             }
         }
     }

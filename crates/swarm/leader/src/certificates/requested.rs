@@ -33,6 +33,10 @@ pub fn why_not_renewed(view: &Store, site: &SiteCertificate, now: Timestamp) -> 
             ),
         )),
         Some((
+            super::NewNames::of(view).next_at(view, site),
+            "its domain has had as many new names as Let's Encrypt allows".into(),
+        )),
+        Some((
             RecentOrders::of(view).next_at(),
             "the swarm has begun as many orders as Let's Encrypt allows".into(),
         )),

@@ -28,6 +28,8 @@ pub enum Subject {
     Account,
     /// The server's advice on renewals.
     Advice,
+    /// Where the names lead.
+    Sights,
     /// The certificate of this host name.
     Host(String),
 }
@@ -51,6 +53,13 @@ pub enum Step {
         roots_pem: String,
         /// The certificates.
         questions: Vec<Question>,
+    },
+    /// Fetch the answer to a challenge from each of these names, and report [`News::Seen`] for all of them.
+    Look {
+        /// The host names.
+        hosts: Vec<String>,
+        /// That of the account, with which routers answer.
+        thumbprint: String,
     },
     /// Set the contact of the account, or create one if there is none or the server rejects it.
     Register {

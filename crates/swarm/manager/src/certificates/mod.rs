@@ -3,6 +3,7 @@
 mod acme;
 mod advice;
 mod dns;
+mod sights;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -98,6 +99,10 @@ async fn perform(here: &LocalControl, step: Step) -> Result<Option<News>, StepEr
         } => {
             let answers = advice::ask(&directory, &roots_pem, questions).await;
             return Ok(Some(News::Advised(answers)));
+        }
+        Step::Look { hosts, thumbprint } => {
+            let sights = sights::look(here, hosts, &thumbprint).await;
+            return Ok(Some(News::Seen(sights)));
         }
         Step::Register { settings, known } => return register(here, settings, known).await,
         Step::Begin { site, directory } => {

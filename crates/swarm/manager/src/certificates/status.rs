@@ -1,6 +1,6 @@
 //! What users are told about the certificates of routes.
 
-use leader::certificates::{self as decide, RecentOrders, Source, WhyInternal};
+use leader::certificates::{self as decide, NewNames, RecentOrders, Source, WhyInternal};
 use model::route::{Route, RouteSecret};
 use model::site_certificate::{CertificateSource, CertificateStatus, SiteCertificate};
 use model::{SecretOrConfigId, Timestamp};
@@ -24,6 +24,7 @@ pub(crate) struct Statuses<'a> {
     now: Timestamp,
     sources: BTreeMap<&'a str, Source<'a>>,
     next_order: Timestamp,
+    new_names: NewNames,
     /// Each secret is parsed only once, because many routes may share the secret of a wildcard certificate.
     bundles: RefCell<BTreeMap<&'a SecretOrConfigId, Result<Bundle, UnusableBundle>>>,
 }
@@ -35,6 +36,7 @@ impl<'a> Statuses<'a> {
             now,
             sources: decide::sources(view),
             next_order: RecentOrders::of(view).next_at(),
+            new_names: NewNames::of(view),
             bundles: RefCell::default(),
         }
     }
@@ -108,6 +110,16 @@ impl<'a> Statuses<'a> {
         let is_placed = site.order.iter().any(|order| !order.url.is_empty());
         let turn = Some(self.next_order).filter(|_| !is_placed);
         let due = decide::due_at(site, directory).max(turn.unwrap_or_default());
+        let of_domain = self.new_names.next_at(self.view, site);
+        if of_domain > self.now {
+            let problem = format!(
+                "Let's Encrypt allows {} new names of {} in a week, and the swarm has used them, or all but the {} that disposable stacks leave: the name waits for its turn",
+                decide::MAX_NEW_NAMES,
+                decide::domain(&site.host),
+                decide::RESERVED_NAMES
+            );
+            return Some((problem, Some(of_domain.max(due))));
+        }
         let problem = match failure {
             Some(failure) => {
                 let of_account = Some(failure.retry_at).filter(|_| failure.directory != directory);

@@ -75,6 +75,18 @@ impl Zone {
         Zone::find_through(&resolvers, apex, PORT).await
     }
 
+    /// Finds those of the zone that has this host name, unless that is a top-level domain.
+    pub(crate) async fn around(mut name: &str) -> Option<Zone> {
+        loop {
+            let (_, parent) = name.split_once('.')?;
+            let zone = Zone::find(name).await;
+            if !zone.servers.is_empty() {
+                return Some(zone);
+            }
+            name = parent;
+        }
+    }
+
     async fn find_through(resolvers: &[SocketAddr], apex: &str, port: u16) -> Zone {
         let mut servers = Vec::new();
         for resolver in resolvers.iter().copied() {

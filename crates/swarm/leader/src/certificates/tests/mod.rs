@@ -1,5 +1,6 @@
 //! Tests of the decisions, against a model of an ACME server.
 
+mod names;
 mod practice;
 mod world;
 
@@ -15,7 +16,7 @@ const PRIVATE: &str = "https://ca.internal/directory";
 const MOMENT: Duration = Duration::from_secs(1);
 
 fn names(count: usize) -> Vec<String> {
-    (0..count).map(|at| format!("n{at}.shop.com")).collect()
+    (0..count).map(|at| format!("www.shop{at}.com")).collect()
 }
 
 fn shop() -> World {

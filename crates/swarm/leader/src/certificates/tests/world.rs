@@ -60,6 +60,8 @@ pub(super) struct World {
     pub(super) now: Timestamp,
     pub(super) server: Server,
     issuance: Issuance,
+    /// Where the leader sees all names. Without it, it sees none, and looks rarely so that long runs stay fast.
+    sight: Option<Sight>,
     /// The actions so far: requests and writes.
     pub(super) actions: u64,
     /// Whether the leader dies before the action with this number.
@@ -93,7 +95,8 @@ impl World {
             format: Feature::OrderDetails.format(),
             ..Snapshot::default()
         });
-        World {
+        let mut world = World {
+            sight: None,
             issuance: Issuance::new(&store),
             store,
             now: Timestamp::default() + 1000 * DAY,
@@ -101,7 +104,9 @@ impl World {
             actions: 0,
             dies: Box::new(|_| false),
             loses: Box::new(|_| false),
-        }
+        };
+        world.elect();
+        world
     }
 
     pub(super) fn apply(&mut self, change: Change) -> Vec<Event> {
@@ -165,6 +170,20 @@ impl World {
 
     pub(super) fn elect(&mut self) {
         self.issuance = Issuance::new(&self.store);
+        if self.sight.is_none() {
+            self.issuance.sights.pause = WEEK;
+        }
+    }
+
+    /// Changes where the leader sees all names, and whether the server finds the swarm at `host`.
+    pub(super) fn point(&mut self, host: &str, sight: Sight, is_reachable: bool) {
+        if self.sight.replace(sight).is_none() {
+            self.elect();
+        }
+        match is_reachable {
+            true => self.server.unreachable.remove(host),
+            false => self.server.unreachable.insert(host.into()),
+        };
     }
 
     /// Performs steps and sleeps until wake-up times, for this long.
@@ -235,6 +254,12 @@ impl World {
                 return Ok(Some(News::Advised(
                     questions.into_iter().map(answer).collect(),
                 )));
+            }
+            Step::Look { hosts, .. } => {
+                let seen = hosts
+                    .into_iter()
+                    .map(|it| (it, self.sight.unwrap_or_default()));
+                return Ok(Some(News::Seen(seen.collect())));
             }
             Step::Begin { site, directory } => Some(begun(*site, directory, key, now)),
             Step::Register { settings, known } => {
