@@ -88,21 +88,36 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
             has_rows(w1, "shop_data", "good")
         },
     )?;
-    story.step("a clone can neither save nor read states", || {
-        // The switch has made both kinds of backup due, and the restores must not depend on how far those are.
-        reader.sh("starling volume backup create shop_data; starling backup create")?;
-        reader.follows(&restore, "Rehearse")?;
-        has_rows(m4, "shop_data", "good")?;
-        has(&m4.cli_refuses("backup create", &[])?, "has no destination")?;
-        let passphrase = reader.dir().join("passphrase.txt");
-        let set = format!(
-            "backup set {} --passphrase-file {}",
-            destination.display(),
-            passphrase.display()
-        );
-        has(&m4.cli_refuses(&set, &[])?, "a clone of")?;
-        m4.crash()
-    })?;
+    story.step(
+        "a clone is closed, and can neither save nor read states",
+        || {
+            // The switch has made both kinds of backup due, and the restores must not depend on how far those are.
+            reader.sh("starling volume backup create shop_data; starling backup create")?;
+            reader.follows(&restore, "Rehearse")?;
+            has_rows(m4, "shop_data", "good")?;
+            has(&m4.cli_refuses("backup create", &[])?, "has no destination")?;
+            let passphrase = reader.dir().join("passphrase.txt");
+            let set = format!(
+                "backup set {} --passphrase-file {}",
+                destination.display(),
+                passphrase.display()
+            );
+            has(&m4.cli_refuses(&set, &[])?, "a clone of")?;
+            let call = format!(
+                "nc -w 2 {} 2377 </dev/null >/dev/null; echo exit $?",
+                m1.address()
+            );
+            let ends_with = |code: &str| {
+                eventually("a call of the original", DEADLINE, || {
+                    has(&m4.cli_words("service exec shop_db sh -c", &[&call])?, code)
+                })
+            };
+            ends_with("exit 1")?;
+            m4.cli_words("route resume", &[])?;
+            ends_with("exit 0")?;
+            m4.crash()
+        },
+    )?;
     story.step("the manager is lost", || {
         m1.crash()?;
         reader.follows(&restore, "If workers survive")

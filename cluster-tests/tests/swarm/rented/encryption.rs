@@ -10,7 +10,7 @@ use cluster_tests::hosts::registries::{says, sh};
 use cluster_tests::hosts::service::settled;
 use cluster_tests::hosts::traffic::Traffic;
 use cluster_tests::hosts::web::{Browser, echo, route_ca};
-use cluster_tests::hosts::{Cluster, IMAGE, eventually};
+use cluster_tests::hosts::{Cluster, Host, IMAGE, eventually};
 use serde_json::json;
 use test_support::DEADLINE;
 
@@ -161,6 +161,44 @@ fn encryption_begins_under_traffic_and_brings_a_worker_behind_nat_in() -> Result
     sh(worker, BLOCK)?;
     flows()?;
     drop(posts);
+    cluster.take_down()
+}
+
+fn reaches_stage(manager: &Host, stage: &str) -> Result<()> {
+    eventually(&format!("encryption is {stage}"), DEADLINE, || {
+        let swarm = manager.api().get("/swarm")?;
+        ensure!(swarm["Starling"]["Encryption"] == stage, "{swarm}");
+        Ok(())
+    })
+}
+
+#[test]
+fn a_later_public_address_turns_encryption_on() -> Result<()> {
+    let cluster = hosts(1, 1)?;
+    let [manager, worker] = ["m1", "w1"].map(|it| cluster.host(it));
+    let (init, address) = (format!("starling swarm init {PATIENT}"), manager.address());
+    sh(manager, &format!("{init} --advertise-addr 127.0.0.1"))?;
+    sh(
+        manager,
+        &format!("starling swarm change-address --advertise-addr {address}"),
+    )?;
+    reaches_stage(manager, "on")?;
+
+    // The first host's tunnels end at a private address, and the second's port is closed.
+    on_router(&cluster, &format!("ip route add 192.168.9.1 via {address}"))?;
+    sh(
+        manager,
+        &format!(
+            "starling swarm leave --force; ip address add 192.168.9.1 dev eth0; {init} --advertise-addr {address} --data-path-addr 192.168.9.1"
+        ),
+    )?;
+    sh(worker, BLOCK)?;
+    join(&cluster, "w1", "worker")?;
+    lists(manager, "overlays-unencrypted", "are paused: w1")?;
+    reaches_stage(manager, "accepting")?;
+    sh(worker, UNBLOCK)?;
+    reaches_stage(manager, "on")?;
+    all_answer(&shop(&cluster, address.into())?, URL)?;
     cluster.take_down()
 }
 

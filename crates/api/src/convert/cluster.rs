@@ -7,6 +7,7 @@ use api_types::starling::{Change, StarlingSwarm, StarlingSwarmSpec, Token};
 use api_types::swarm as json;
 use api_types::{Driver, Version};
 use model::cluster::{Cluster, ClusterSpec, NetworkDefaults, SUBNET_SIZE};
+use model::encryption::Choice;
 use model::reason::Field;
 
 /// The cluster as clients see it, without its tokens.
@@ -153,7 +154,13 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
     };
     let time = |given: std::time::Duration, base| if given.is_zero() { base } else { given };
     let orchestration = spec.orchestration;
-    Ok(ClusterSpec {
+    // Clients send back the `Encrypt` that they have read, so only a change turns it on.
+    let (encrypt, choice) = match spec.starling.as_ref().map(|it| &it.encrypt) {
+        Some(Change::Clear | Change::Set(false)) => (false, Some(Choice::Declined)),
+        Some(Change::Set(true)) if !base.encrypt => (true, None),
+        _ => (base.encrypt, base.encryption_choice()),
+    };
+    let mut new = ClusterSpec {
         name: if spec.name.is_empty() {
             base.name.clone()
         } else {
@@ -202,17 +209,15 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
             spec.starling.clone().unwrap_or_default(),
             &base.routing,
         )?,
-        encrypt: match spec.starling.as_ref().map(|it| &it.encrypt) {
-            None | Some(Change::Keep) => base.encrypt,
-            Some(Change::Clear) => false,
-            Some(Change::Set(on)) => *on,
-        },
+        encrypt,
         volume_claims: match spec.starling.unwrap_or_default().volume_claims {
             Change::Keep => base.volume_claims,
             Change::Clear => false,
             Change::Set(on) => on,
         },
-    })
+    };
+    new.set_encryption_choice(choice);
+    Ok(new)
 }
 
 fn refuse_certificates(spec: &json::Spec) -> Result<(), ApiError> {
@@ -221,4 +226,30 @@ fn refuse_certificates(spec: &json::Spec) -> Result<(), ApiError> {
         !ca.external_cas.is_empty(),
         "--external-ca (CAConfig.ExternalCAs)",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_choice_of_encryption_outlasts_other_updates() {
+        let update = |base: &ClusterSpec, encrypt: Option<bool>| {
+            let mut sent = spec_out(base);
+            sent.labels.clear();
+            if let Some(on) = encrypt {
+                sent.starling.get_or_insert_default().encrypt = Change::Set(on);
+            }
+            cluster_spec(sent, base).unwrap()
+        };
+        let mut base = ClusterSpec::default();
+        assert_eq!(update(&base, None).encryption_choice(), None);
+        let declined = update(&update(&base, Some(false)), None);
+        assert_eq!(declined.encryption_choice(), Some(Choice::Declined));
+        let asked = update(&declined, Some(true));
+        assert!(asked.encrypt && asked.labels.is_empty());
+        base.encrypt = true;
+        base.set_encryption_choice(Some(Choice::Automatic));
+        assert_eq!(update(&base, None), base);
+    }
 }

@@ -65,7 +65,7 @@ pub(crate) async fn renew(call: Call, host: &str) -> Result<Response<Body>, ApiE
     write(&call.api, renew, StatusCode::ACCEPTED).await
 }
 
-/// Route `route.resume`: Lets a clone of a swarm order certificates and announce its floating addresses.
+/// Route `route.resume`: Opens a clone of a swarm: restarts its tasks with a way out, and serves its ports, routes and floating addresses.
 /// - Response 204
 pub(crate) async fn resume(call: Call) -> Result<Response<Body>, ApiError> {
     write(&call.api, RoutingWrite::Resume, StatusCode::NO_CONTENT).await

@@ -30,15 +30,9 @@ const WITHOUT_SOCKETS: [&str; 6] = ["/bin", "/etc", "/lib", "/lib64", "/sbin", "
 
 /// Why the copy cannot have this service.
 fn objection(spec: &ServiceSpec) -> Option<&'static str> {
-    let container = &spec.task.container;
-    let is_powerful =
-        |it: &String| ["SYS_ADMIN", "SYS_MODULE", "ALL"].contains(&it.trim_start_matches("CAP_"));
     if spec.mode.is_job() {
         Some("it is a job")
-    } else if container.privileged
-        || !container.devices.is_empty()
-        || container.cap_add.iter().any(is_powerful)
-    {
+    } else if spec.task.container.has_host_privileges() {
         Some("its privileges reach its host")
     } else {
         (spec.mode.is_global()).then_some("it is global")

@@ -285,7 +285,9 @@ pub(crate) async fn update(call: Call) -> Result<Response<Body>, ApiError> {
     let mut spec = convert::cluster_spec(sent, &current.spec)?;
     set_autolock(&call.api, &mut spec, autolock, rotate_unlock_key);
     if keeps_labels {
+        let choice = spec.encryption_choice();
         spec.labels.clone_from(&current.spec.labels);
+        spec.set_encryption_choice(choice);
     }
     model::validate::cluster(&spec)?;
     let change = swarm_ca::requested(&call.api, &current, &ca_config)?;

@@ -66,9 +66,9 @@ pub enum RouteCommand {
         #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=api_types::routing::MAX_LOG_LINES))]
         tail: Option<u64>,
     },
-    /// Let a clone of a swarm order certificates and announce its floating addresses
+    /// Open a clone of a swarm: restart its tasks with a way out, and serve its ports, routes and floating addresses
     #[command(
-        after_help = "Run this only when the original swarm is gone, or has other names and addresses."
+        after_help = "The services then act with the original's secrets, and the clone orders certificates.\nRun this only when the original swarm is gone, or the clone has other secrets, names and addresses."
     )]
     Resume,
 }

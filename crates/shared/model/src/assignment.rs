@@ -45,6 +45,8 @@ pub struct AssignedTask {
     pub initializes: bool,
     /// The ports on which it must listen before it counts as running.
     pub awaited: AwaitedPorts,
+    /// Whether it belongs to a [closed](crate::closed) clone, and so gets no way out of its networks.
+    pub is_closed: bool,
 }
 
 /// One change of a node's assignments.

@@ -4,13 +4,61 @@
 //! other, and the leader takes the next only when all have reached the present one.
 
 use crate::network::ENCRYPTED;
-use crate::{NetworkSpec, NodeId};
+use crate::{ClusterSpec, NetworkSpec, Node, NodeId};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// The option by which a network's fact tells the stage, and the one that marks an [`ENCRYPTED`] of the swarm.
 const STAGE: &str = "starling.encryption";
 const INHERITED: &str = "starling.encryption.inherited";
+/// The label of the swarm that has its [`Choice`]. Unlike a field, it can be stored under a hold at any version.
+const CHOICE_LABEL: &str = "starling.encrypt";
+/// The label of a new node with a public address that the leader has paused until traffic is encrypted.
+pub const WAITING_LABEL: &str = "starling.awaits-encryption";
+
+/// Who has decided on [`ClusterSpec::encrypt`], where that makes a difference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Choice {
+    /// An operator has turned it off, so a public address does not turn it on.
+    Declined,
+    /// The leader has turned it on for a public address. Nobody has been told to open its port.
+    Automatic,
+}
+
+impl Choice {
+    fn name(self) -> &'static str {
+        match self {
+            Choice::Declined => "false",
+            Choice::Automatic => "auto",
+        }
+    }
+}
+
+impl ClusterSpec {
+    /// Who has decided on its encryption.
+    pub fn encryption_choice(&self) -> Option<Choice> {
+        let choice = match self.encrypt {
+            true => Choice::Automatic,
+            false => Choice::Declined,
+        };
+        (self.labels.get(CHOICE_LABEL)? == choice.name()).then_some(choice)
+    }
+
+    /// Records who has decided on its encryption.
+    pub fn set_encryption_choice(&mut self, choice: Option<Choice>) {
+        match choice {
+            Some(it) => self.labels.insert(CHOICE_LABEL.into(), it.name().into()),
+            None => self.labels.remove(CHOICE_LABEL),
+        };
+    }
+}
+
+impl Node {
+    /// Whether its tasks' traffic may cross the internet.
+    pub fn is_public(&self) -> bool {
+        self.data_path().is_some_and(is_public)
+    }
+}
 
 /// A stage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

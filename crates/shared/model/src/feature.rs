@@ -208,6 +208,8 @@ features! {
     UnsavedWrites:    "a store's memory in the history of failovers", V0_8, Managers;
     FormerPorts:      "the ports and routes of outdated tasks", V0_8, Managers;
     BucketVersions:   "the record that a bucket keeps versions", V0_8, Managers;
+    AutoEncryption:   "encryption that begins with a public address", V0_8, Managers;
+    ClosedClones:     "the tasks of a closed clone",          V0_8, OwnNode;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -11,6 +11,7 @@ pub mod audit;
 pub mod backup;
 pub mod canary;
 pub mod change;
+pub mod closed;
 pub mod cluster;
 pub mod constraint;
 pub mod container;

@@ -61,7 +61,8 @@ pub struct RoutingState {
     pub addresses: Vec<FloatingAddress>,
     /// In the order of their creation.
     pub providers: Vec<Arc<Provider>>,
-    /// Set in a clone, which orders no certificate and announces no address until an operator clears it.
+    /// Set in a clone, which is [closed](crate::closed), orders no certificate and announces no address until an operator
+    /// clears it.
     pub suspended: bool,
 }
 

@@ -129,6 +129,8 @@ pub fn container_config(
         extra_hosts: spec.hosts.clone(),
         dns: dns(spec),
         log: match (task.spec.log_driver.as_ref()).or(task.default_log_driver.as_deref()) {
+            // The driver's server is the original's.
+            Some(_) if task.is_closed => defaults.log.clone(),
             Some(driver) => defaults
                 .log
                 .with(driver.clone())
@@ -392,6 +394,7 @@ pub(crate) mod tests {
             default_log_driver: None,
             stamp: String::new(),
             initializes: false,
+            is_closed: false,
             awaited: Default::default(),
         }
     }

@@ -90,7 +90,9 @@ impl Leader {
                     old: Some(old),
                     new: Some(new),
                     ..
-                }) if old.encryption != new.encryption => {
+                }) if old.encryption != new.encryption
+                    || old.routing.suspended != new.routing.suspended =>
+                {
                     let seen = FactSource {
                         view: step.view,
                         quiet: self.liveness.quiet(),
@@ -595,6 +597,7 @@ fn service(source: &FactSource<'_>, service: &Service, network: &NetworkId) -> O
     let virtual_addresses = virtual_addresses.filter(|a| a.network == *network);
     let ports = service.endpoint.ports.iter();
     let ports = ports.filter(|port| match is_ingress {
+        true if view.is_closed() => false,
         // A host-mode port matters only to its own host.
         true => port.mode == PublishMode::Ingress && !outdated::is_former(view, service, port),
         // Other containers may look up the service's named ports.

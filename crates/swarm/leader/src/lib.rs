@@ -196,6 +196,7 @@ impl Leader {
             self.announce_routers(&mut step);
             self.release_stops(&mut step);
             self.propose_reports(&mut step);
+            self.follow_public_addresses(&mut step);
             self.switch_encryption(&mut step);
             self.run_loops(&mut step);
             self.schedule_wake_up(&mut step);

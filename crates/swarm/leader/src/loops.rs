@@ -42,6 +42,8 @@ pub(crate) struct LoopState {
     pub(crate) has_checked_times: bool,
     /// The [`Store::weights_version`] that the loops have seen.
     weights_version: u64,
+    /// When to look for public addresses, and for the nodes that wait for encryption.
+    pub(crate) encryption_due: Option<Timestamp>,
 }
 
 impl LoopState {
@@ -50,6 +52,7 @@ impl LoopState {
         LoopState {
             scheduler: Scheduler::awaiting(view.nodes().map(|node| node.id.clone())),
             places_from: has_turns.then(|| now + FIRST_SESSIONS_WAIT),
+            encryption_due: Some(now),
             ..LoopState::default()
         }
     }
@@ -152,6 +155,9 @@ impl Leader {
         let is_mass = events.len() >= MANY_EVENTS && step.view.tasks().len() >= MANY_TASKS;
         let later = step.now + PROGRESS_DELAY;
         for event in events {
+            if crate::encryption::matters(step.view, event) {
+                self.loop_state.encryption_due = Some(step.now);
+            }
             self.loop_state.backups.note(step.view, event);
             self.loop_state.stacks.note(step.now, step.view, event);
             match is_mass.then(|| plain_progress(step.view, event)).flatten() {

@@ -92,6 +92,8 @@ struct TaskNetworking {
     nameservers: Vec<IpAddr>,
     /// Whether the task uses the host's network instead.
     uses_host: bool,
+    /// See [`AssignedTask::is_closed`].
+    is_closed: bool,
 }
 
 impl Networks {
@@ -206,6 +208,7 @@ impl Networks {
         let nameservers = own.unwrap_or(nameservers).iter();
         let networking = TaskNetworking {
             uses_host: task.spec.uses_host_network(),
+            is_closed: task.is_closed,
             service: task.service.clone(),
             attachments: task.attachments.clone(),
             ports: task.ports.clone(),
@@ -254,7 +257,7 @@ impl Networks {
         let Some(networking) = self.networking(task) else {
             return Ok(());
         };
-        let outside = {
+        let outside = !networking.is_closed && {
             let known = lock(&self.known);
             let attachments = &networking.attachments;
             // A task without networks has no other connectivity.

@@ -148,7 +148,7 @@ kinds! {
         "they answer, or the change is taken back";
     OverlaysUnencrypted "overlays-unencrypted" "tunnels" "Tasks' traffic crosses public networks without encryption, or a change of `--encrypt` is incomplete"
         "all hosts encrypt, or the change is complete";
-    RoutesSuspended "routes-suspended" "routes" "A clone orders no certificates, and announces no floating addresses"
+    RoutesSuspended "routes-suspended" "routes" "A clone is closed: its tasks have no way out, and nothing leads to them"
         "the clone's routes are resumed";
     IngressUnencrypted "ingress-unencrypted" "routes" "HTTPS requests cross the network between hosts without encryption"
         "the ingress network is encrypted";
@@ -208,6 +208,8 @@ kinds! {
         "the mount is a named volume, read-only, shared or disposable";
     AcceptedRisk "accepted-risk" "volumes" "A service can lose writes although it has standbys. That is a note once it is [accepted](protect.md#accepted-risks)"
         "its cause is removed";
+    VolumeAnonymous "volume-anonymous" "volumes" "A service writes to an anonymous volume, which each new task gets empty"
+        "the mount is a named volume, a tmpfs or disposable";
     ReaderLeftBehind "reader-left-behind" "volumes" "A service mounts a volume with standbys, but another volume or a constraint keeps it from following a failover"
         "the service can follow a failover";
     StackApart "stack-apart" "volumes" "A stack that is to run on one host has volumes or a service on another"
@@ -245,6 +247,7 @@ impl Kind {
                 | Kind::RouteFailing
                 | Kind::RouteAuth
                 | Kind::OverlaysUnencrypted
+                | Kind::VolumeAnonymous
                 | Kind::RootCertificate
                 | Kind::UserCertificate
                 | Kind::BackupOverdue

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod addresses;
+mod anonymous;
 mod clocks;
 mod failovers;
 mod hold;
@@ -13,6 +14,7 @@ mod hosts;
 mod jobs;
 mod kind;
 mod labels;
+mod masks;
 mod memory;
 mod moves;
 mod providers;
@@ -37,6 +39,7 @@ pub use hosts::absent;
 pub use jobs::success_due;
 pub use kind::Kind;
 pub use labels::{concerns, disposable, of_dry_run, warning};
+pub use masks::masked;
 pub use reports::{HostReport, reported_check};
 pub use services::{costly_templates, held_back, of_service, rolled_back_at};
 pub use upkeep::{awaited, of_backups};

@@ -96,7 +96,7 @@ impl Routing<'_> {
             all.push(Kind::RouterMissing.error(SWARM, problem, remedy));
         }
         if self.state.suspended {
-            let problem = "this swarm is a clone, so it orders no certificate and announces no floating address";
+            let problem = "this swarm is a clone, and is closed: its tasks reach only each other, and it has no published port, route, new certificate or floating address";
             let remedy = "if it has replaced the original, run 'starling route resume'";
             all.push(Kind::RoutesSuspended.warning(SWARM, problem, remedy));
         }

@@ -25,6 +25,7 @@ pub fn of_service(view: &Store, service: &Service, now: Timestamp) -> Vec<Proble
         all.extend(of_update(view, service, &tasks, now));
         all.extend(of_rollback(service, now));
         all.extend(crate::moves::of_service(view, service, now));
+        all.extend(crate::anonymous::of_service(view, service, &tasks));
         all.extend(crate::starts::of_answers(view, service));
         match service.spec.mode.is_job() {
             true => all.extend(jobs::of_job(view, service, &tasks, now)),

@@ -284,7 +284,7 @@ fn with_service(mode: Mode) -> (Store, Service) {
     (store, service)
 }
 
-fn set_node(store: &mut Store, state: NodeState) {
+pub(crate) fn set_node(store: &mut Store, state: NodeState) {
     let status = model::node::NodeStatus {
         state,
         ..Default::default()
@@ -307,7 +307,7 @@ fn set_task(id: &str, state: TaskState, error: &str) -> Change {
     }
 }
 
-fn assign(store: &mut Store, service: &Service, id: &str) {
+pub(crate) fn assign(store: &mut Store, service: &Service, id: &str) {
     let mode = &service.spec.mode;
     let task = NewTask {
         id: id.into(),

@@ -1,7 +1,7 @@
 //! Traffic between hosts that lacks encryption, or does not arrive.
 
 use crate::{Kind, SWARM};
-use model::encryption::is_public;
+use model::encryption::{Choice, WAITING_LABEL};
 use model::problem::Problem;
 use model::{Cluster, NodeId, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,22 @@ const MAX_NAMED: usize = 3;
 
 pub(crate) fn unencrypted(view: &Store, cluster: &Cluster) -> Option<Problem> {
     let (kind, encrypt) = (Kind::OverlaysUnencrypted, cluster.spec.encrypt);
-    if cluster.encryption.next(encrypt).is_some() {
+    let is_changing = cluster.encryption.next(encrypt).is_some();
+    if is_changing && cluster.spec.encryption_choice() == Some(Choice::Automatic) {
+        let waiting = view
+            .nodes()
+            .filter(|it| it.spec.labels.contains_key(WAITING_LABEL));
+        let mut text =
+            "a node has a public address, and the change to encrypted traffic is not complete"
+                .to_owned();
+        match crate::labels::names(waiting.map(AsRef::as_ref)).as_str() {
+            "" => {}
+            names => text += &format!(", so these new nodes are paused: {names}"),
+        }
+        let remedy = "it waits for the tunnels of all nodes, and for a day for one that is down: see the other problems, or keep plain traffic with 'starling swarm update --encrypt=false'";
+        return Some(kind.warning(SWARM, text, remedy));
+    }
+    if is_changing {
         let text = format!("the change to --encrypt={encrypt} is not complete");
         let remedy = "it waits for all nodes that are not down, and for their tunnels: see the other problems";
         return Some(kind.warning(SWARM, text, remedy));
@@ -20,7 +35,7 @@ pub(crate) fn unencrypted(view: &Store, cluster: &Cluster) -> Option<Problem> {
     let is_used = |it: &model::Network| view.taken_on(&it.id).next().is_some();
     let is_exposed = !encrypt
         && view.nodes().len() > 1
-        && view.nodes().any(|it| it.data_path().is_some_and(is_public))
+        && view.nodes().any(|it| it.is_public())
         && view
             .networks()
             .any(|it| !it.spec.is_encrypted() && is_used(it));

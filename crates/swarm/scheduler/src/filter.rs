@@ -416,6 +416,7 @@ pub(crate) fn needed_features(spec: &TaskSpec, endpoint: Option<&EndpointSpec>) 
 /// The features that a task needs on its own node because of its service.
 pub(crate) fn features_of_service(view: &Store, task: &Task) -> Features {
     service_features(view.is_routed(task), &task.service_labels, &task.spec)
+        .with(Feature::ClosedClones, view.is_closed())
 }
 
 fn service_features(is_routed: bool, labels: &model::Labels, spec: &TaskSpec) -> Features {

@@ -222,8 +222,7 @@ impl Scheduler {
             let begin = all_tasks.len();
             let room = limit - begin - decision.changes.len();
             let mut tasks = tasks.peekable();
-            if let Some(why) = tasks.peek().and_then(|task| task.spec.held_back()) {
-                let why = why.to_string();
+            if let Some(why) = tasks.peek().and_then(|task| why_held(view, task)) {
                 let mut errors = tasks.filter_map(|task| place::set_error(task, &why, ctx.now));
                 decision.changes.extend(errors.by_ref().take(room));
                 (decision.postponed).extend(errors.next().map(|_| service.clone()));
@@ -243,6 +242,18 @@ impl Scheduler {
         }
         groups
     }
+}
+
+/// Why no node may get the task.
+fn why_held(view: &Store, task: &Task) -> Option<String> {
+    if let Some(why) = task.spec.held_back() {
+        return Some(why.to_string());
+    }
+    let way_out = || model::closed::way_out(&task.spec, &task.service_labels);
+    let why = view.is_closed().then(way_out).flatten()?;
+    Some(format!(
+        "this swarm is a closed clone, and {why}: it starts after 'starling route resume'"
+    ))
 }
 
 impl RulesCache {

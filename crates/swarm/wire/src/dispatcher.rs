@@ -47,6 +47,7 @@ fn write<'a>(change: &'a AssignmentChange, templates: &mut Writer<'a>) -> pb::As
             default_log_driver: task.default_log_driver.to_wire(),
             stamp: task.stamp.clone(),
             initializes: task.initializes,
+            is_closed: task.is_closed,
             awaited_ports: task.awaited.ports.to_wire(),
             required_ports: task.awaited.required.to_wire(),
             ports_are_optional: task.awaited.is_optional,
@@ -101,6 +102,7 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
                 default_log_driver: Wire::from_wire(task.default_log_driver)?,
                 stamp: task.stamp,
                 initializes: task.initializes,
+                is_closed: task.is_closed,
                 awaited: AwaitedPorts {
                     ports: Wire::from_wire(task.awaited_ports)?,
                     required: Wire::from_wire(task.required_ports)?,

@@ -74,9 +74,13 @@ fn text(diagnosis: &Diagnosis) -> String {
         _ => format!("{what}: {}.", things.join("; ")),
     };
     if findings.is_empty() {
-        let on = match hosts.len() {
-            1 => "Nothing is wrong on 1 host.".to_owned(),
-            count => format!("Nothing is wrong on {count} hosts."),
+        let count = match hosts.len() {
+            1 => "1 host".to_owned(),
+            count => format!("{count} hosts"),
+        };
+        let on = match other_problems.is_empty() {
+            true => format!("Nothing is wrong on {count}."),
+            false => format!("The checks of {count} have passed, but there are other problems."),
         };
         let parts = [
             on,
@@ -134,6 +138,8 @@ mod tests {
         diagnosis.not_checked = vec!["h3: its version is older".into()];
         let rest = "Not checked: h3: its version is older.";
         assert_eq!(text(&diagnosis), format!("{all} {rest}\n"));
+        diagnosis.other_problems = vec![finding("warning", "data is lost", "keep it")];
+        assert!(text(&diagnosis).starts_with("The checks of 2 hosts have passed, but"));
     }
 
     #[test]

@@ -193,7 +193,7 @@ pub struct SpecFlags {
     /// Keep tasks on the hosts that have their volumes (default true in new swarms); false gives up all claims
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub volume_claims: Option<bool>,
-    /// Encrypt all traffic of tasks between hosts (default true in a new swarm with a public address)
+    /// Encrypt all traffic of tasks between hosts (default true once a node has a public address)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub encrypt: Option<bool>,
     /// Name of the swarm in notifications (default: its ID)

@@ -37,6 +37,7 @@ pub(super) fn task(id: &str, desired: DesiredState) -> AssignedTask {
         default_log_driver: None,
         stamp: String::new(),
         initializes: false,
+        is_closed: false,
         awaited: Default::default(),
     }
 }

@@ -56,6 +56,7 @@ pub(super) fn check(
         default_log_driver: None,
         stamp: String::new(),
         initializes: false,
+        is_closed: false,
         awaited: Default::default(),
     };
     for slot in question.slots.min(1)..=question.slots {

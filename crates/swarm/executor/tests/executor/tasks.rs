@@ -42,6 +42,7 @@ pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
         default_log_driver: None,
         stamp: String::new(),
         initializes: false,
+        is_closed: false,
         awaited: Default::default(),
     }
 }

@@ -305,7 +305,7 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
         generic: task.generic.clone(),
         registry_auth: service.and_then(|it| access::registry_auth(it, &task.spec)),
         attachments: task.attachments.clone(),
-        ports: task.own_ports().collect(),
+        ports: task.own_ports().filter(|_| !view.is_closed()).collect(),
         claims: (view.claims_held_by(task).into_iter())
             .map(model::Claim::for_tasks)
             .collect(),
@@ -315,6 +315,7 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
             .and_then(|cluster| cluster.spec.log_driver.clone().map(Box::new)),
         stamp: view.stamp_of(&task.service).cloned().unwrap_or_default(),
         initializes: orchestrator::initializes(view, task),
+        is_closed: view.is_closed(),
         awaited: awaited_ports(view, task),
     }
 }

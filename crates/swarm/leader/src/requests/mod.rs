@@ -5,7 +5,7 @@ mod claims;
 pub(crate) mod cluster;
 mod failover;
 mod moves;
-mod networks;
+pub(crate) mod networks;
 mod nodes;
 mod notify;
 pub(crate) mod one_off;
@@ -64,6 +64,10 @@ pub(super) struct Pending {
 }
 
 impl Pending {
+    pub(super) fn proposed_networks(&self) -> &[(ProposalToken, Network)] {
+        &self.networks
+    }
+
     pub(super) fn blocks_loops(&self) -> bool {
         !self.blocking.is_empty()
     }

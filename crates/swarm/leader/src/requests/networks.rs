@@ -195,7 +195,7 @@ pub(super) fn connect(
 }
 
 /// Checks a change of the swarm's encryption. Returns the creation of a missing ingress network, on which hosts probe.
-pub(super) fn before_switch(
+pub(crate) fn before_switch(
     context: &mut RequestContext<'_>,
     encrypt: bool,
 ) -> Result<Vec<Change>, Rejected> {

@@ -9,8 +9,10 @@ use model::feature::Outdated;
 use model::provider::{Call, Provider, ProviderChange, Purpose, server_remedy};
 use model::routing::{RoutingChange, RoutingState, RoutingWrite};
 use model::site_certificate::{CertificateChange, SiteCertificate};
-use model::{Availability, Change, Feature, Node, NodeId, NodeState, route};
+use model::task::ReplaceReason;
+use model::{Availability, Change, Feature, Node, NodeId, NodeState, Task, route};
 use std::net::IpAddr;
+use std::sync::Arc;
 use store::Store;
 
 type Changes = Result<Vec<Change>, Rejected>;
@@ -33,7 +35,7 @@ pub(super) fn write(context: &RequestContext<'_>, write: RoutingWrite) -> Planne
             only(RoutingChange::RemoveAddress(address))
         }
         RoutingWrite::Renew(host) => renew(context, &route::normal_host(&host))?,
-        RoutingWrite::Resume => only(RoutingChange::Resume),
+        RoutingWrite::Resume => resume(context.view),
         RoutingWrite::Certificate(change) => only(RoutingChange::Certificate(change)),
         RoutingWrite::Provider(change) => provider(context.view, state, change)?,
     };
@@ -42,6 +44,25 @@ pub(super) fn write(context: &RequestContext<'_>, write: RoutingWrite) -> Planne
 
 fn only(change: RoutingChange) -> Vec<Change> {
     vec![Change::Routing(Box::new(change))]
+}
+
+/// Opens a clone. A task gets its way out when it starts, so those that have a node are replaced.
+fn resume(view: &Store) -> Vec<Change> {
+    let is_closed = |task: &&Arc<Task>| {
+        let service = view.service(&task.service);
+        view.is_closed()
+            && task.is_wanted()
+            && task.placed_on().is_some()
+            && task.may_run()
+            && service.is_some_and(|it| !it.spec.mode.is_job())
+    };
+    let restart = |task: &Arc<Task>| Change::SetReplace {
+        id: task.id.clone(),
+        reason: Some(ReplaceReason::Restart),
+    };
+    let mut changes = only(RoutingChange::Resume);
+    changes.extend(view.tasks().filter(is_closed).map(restart));
+    changes
 }
 
 fn known(state: &RoutingState, address: IpAddr) -> Result<&FloatingAddress, Rejected> {

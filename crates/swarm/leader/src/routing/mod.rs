@@ -296,9 +296,13 @@ fn close_newer_routes(item: &mut RoutingItem) {
             .iter_mut()
             .filter(|it| it.has_newer_options())
         {
-            route.allow = vec![std::net::IpAddr::from([0; 4]).into()];
+            admit_nobody(route);
         }
     }
+}
+
+fn admit_nobody(route: &mut model::route::Route) {
+    route.allow = vec![std::net::IpAddr::from([0; 4]).into()];
 }
 
 fn is_empty(update: &RoutingUpdate) -> bool {

@@ -63,7 +63,16 @@ impl Table {
                     let with_upstreams = upstreams::changed(view, old.as_deref(), new.as_deref());
                     services.extend(with_upstreams.map(|it| RoutingKey::Service(it.id.clone())));
                 }
-                Event::Cluster(_) => _ = others.insert(RoutingKey::Router),
+                Event::Cluster(Changed { old, .. }) => {
+                    others.insert(RoutingKey::Router);
+                    if old
+                        .iter()
+                        .any(|it| it.routing.suspended != view.is_closed())
+                    {
+                        let routed = view.routed_services();
+                        services.extend(routed.map(|it| RoutingKey::Service(it.id.clone())));
+                    }
+                }
                 Event::SecretOrConfig(Changed { id, .. }) => {
                     others.insert(RoutingKey::Secret(id.clone()));
                 }
@@ -162,8 +171,11 @@ fn find(view: &Store, key: &RoutingKey) -> Option<RoutingItem> {
         }
         RoutingKey::Service(id) => {
             let service = view.service(id)?;
-            let routes =
+            let mut routes =
                 Some(crate::outdated::routes(view, service)).filter(|it| !it.is_empty())?;
+            if view.is_closed() {
+                routes.to_mut().iter_mut().for_each(super::admit_nobody);
+            }
             let tasks = service
                 .canary
                 .iter()

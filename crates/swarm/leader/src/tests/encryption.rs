@@ -2,6 +2,8 @@
 
 use super::routing::{SITE, cut_power, elect, newest, routed};
 use super::*;
+use model::Availability;
+use model::encryption::Choice;
 use model::encryption::Encryption::{self, Accepting, Off, On, Sending};
 
 fn set(h: &mut Harness, encrypt: bool) -> Result<Written, ControlError> {
@@ -111,4 +113,99 @@ fn an_older_node_prevents_what_it_would_ignore_and_its_router_admits_nobody_unch
                 .contains("node host-b runs")
         );
     }
+}
+
+const PUBLIC: &str = "203.0.113.7";
+
+/// Connects a node from this address, after its join if it is new.
+fn connect_from(h: &mut Harness, id: &str, addr: &'static str) {
+    if h.store.node(&id.into()).is_none() {
+        let description = None;
+        let new = Node {
+            description,
+            ..node(id)
+        };
+        h.write(vec![Change::CreateNode(Box::new(new))]);
+    }
+    h.upgraded.insert(id.into());
+    h.addr = addr;
+    h.connect(&id.into());
+    h.settle();
+}
+
+fn decline(h: &mut Harness) {
+    let cluster = h.store.cluster().unwrap();
+    let (if_version, mut spec) = (cluster.meta.version, cluster.spec.clone());
+    spec.encrypt = false;
+    spec.set_encryption_choice(Some(Choice::Declined));
+    h.write(vec![Change::UpdateCluster {
+        if_version,
+        spec,
+        worker_token: None,
+        manager_token: None,
+    }]);
+    h.settle();
+}
+
+fn availability(h: &Harness, id: &str) -> Availability {
+    h.store.node(&id.into()).unwrap().spec.availability
+}
+
+#[test]
+fn a_public_node_that_joins_gets_no_task_before_traffic_is_encrypted() {
+    let mut h = newest(&["a"]);
+    let everywhere = h.create(spec("agent", Mode::Global));
+    connect_from(&mut h, "b", "10.0.0.2");
+    assert_eq!(
+        (h.store.encryption(), h.running(&everywhere).len()),
+        (Off, 2)
+    );
+    connect_from(&mut h, "c", PUBLIC);
+    for node in ["a", "b"] {
+        assert_eq!(report(&mut h, node, Accepting, true), Accepting);
+    }
+    h.advance(Duration::from_secs(600));
+    assert_eq!(h.running(&everywhere).len(), 2);
+    assert_eq!(report(&mut h, "c", Accepting, true), Sending);
+    assert_eq!(h.running(&everywhere).len(), 3);
+    assert!(h.store.nodes().all(|it| it.spec == NodeSpec::default()));
+}
+
+#[test]
+fn an_operator_who_turns_encryption_off_is_obeyed() {
+    let mut h = newest(&["a"]);
+    connect_from(&mut h, "b", PUBLIC);
+    assert_eq!(availability(&h, "b"), Availability::Pause);
+    decline(&mut h);
+    assert_eq!(availability(&h, "b"), Availability::Active);
+    report(&mut h, "a", Accepting, false);
+    assert_eq!(report(&mut h, "b", Accepting, false), Off);
+    connect_from(&mut h, "c", PUBLIC);
+    h.advance(Duration::from_secs(60));
+    assert_eq!(h.store.encryption(), Off);
+    assert_eq!(availability(&h, "c"), Availability::Active);
+}
+
+#[test]
+fn an_upgraded_swarm_with_a_closed_port_keeps_its_plain_tunnels_through_a_reboot() {
+    let mut h = super::routing::current(&["a", "b"]);
+    let format = model::feature::Release::V0_7.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+    h.create(spec("agent", Mode::Global));
+    h.settle();
+    connect_from(&mut h, "b", PUBLIC);
+    h.advance(Duration::from_secs(10));
+    assert_eq!(h.store.encryption(), Off, "a hold changes nothing");
+
+    let format = model::feature::Release::CURRENT.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+    h.advance(Duration::from_secs(10));
+    assert_eq!(report(&mut h, "b", Accepting, false), Accepting);
+    assert_eq!(availability(&h, "b"), Availability::Active);
+    cut_power(&mut h, "b");
+    h.advance(Duration::from_secs(600));
+    assert_eq!(h.state("b"), NodeState::Down);
+    assert_eq!(report(&mut h, "a", Accepting, true), Accepting);
+    h.advance(Duration::from_secs(24 * 3600));
+    assert_eq!(h.store.encryption(), Sending);
 }

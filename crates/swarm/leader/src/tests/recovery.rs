@@ -31,6 +31,7 @@ pub(super) fn inventory(store: &Store, node: &NodeId) -> Inventory {
             default_log_driver: None,
             stamp: String::new(),
             initializes: false,
+            is_closed: false,
             awaited: Default::default(),
         };
         (task.id.clone(), (has, task.status.clone()))

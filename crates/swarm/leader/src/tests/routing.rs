@@ -400,3 +400,66 @@ fn an_older_log_format_does_not_record_that_a_task_is_unready() {
     report_unready(&mut h, &task, true);
     assert_eq!(h.store.index(), index);
 }
+
+#[test]
+fn a_clone_is_closed_until_it_is_resumed() {
+    use model::network::{Port, PublishMode};
+    let mut h = newest(&["a"]);
+    let mut snapshot = h.store.snapshot();
+    let cluster = Arc::make_mut(snapshot.cluster.as_mut().unwrap());
+    cluster.routing.suspended = true;
+    h.store = Store::restore(snapshot);
+    elect(&mut h);
+    h.connect(&"a".into());
+    let mut web = routed("web", 1, SITE);
+    let port = |published, mode| Port {
+        name: String::new(),
+        protocol: model::network::Protocol::Tcp,
+        target: 80,
+        published,
+        mode,
+        address: None,
+    };
+    web.endpoint = Some(model::service::EndpointSpec {
+        mode: None,
+        ports: vec![port(81, PublishMode::Ingress), port(82, PublishMode::Host)],
+    });
+    let web = h.create(web);
+    let probe = h.create(changed(&replicated("probe", 1), |it| {
+        it.container.cap_add = vec!["CAP_SYS_ADMIN".into()];
+    }));
+    h.settle();
+    // Whether the task is closed, its own ports, those of all hosts, and whether the route admits clients.
+    let seen = |h: &Harness| {
+        let agent = &h.agents["a"];
+        let task = &agent.tasks[h.running(&web).first().unwrap()];
+        let published = agent.facts.values().map(|fact| match fact {
+            Fact::Service(it) => it.ports.len(),
+            _ => 0,
+        });
+        let RoutingItem::Service(site) = &agent.items[&RoutingKey::Service(web.clone())] else {
+            panic!("no route");
+        };
+        let admits = site.routes[0].allow.is_empty();
+        (
+            task.is_closed,
+            task.ports.len(),
+            published.sum::<usize>(),
+            admits,
+        )
+    };
+    assert_eq!(seen(&h), (true, 0, 0, false));
+    let waiting = h.store.tasks_of_service(&probe).next().unwrap();
+    assert!(waiting.node.is_none() && waiting.status.error.contains("route resume"));
+
+    let resume = |h: &mut Harness| {
+        let (before, write) = (h.running(&web), model::routing::RoutingWrite::Resume);
+        h.execute(Write::Routing(Box::new(write))).unwrap();
+        h.advance(60 * SECOND);
+        before != h.running(&web)
+    };
+    assert!(resume(&mut h), "the task is replaced");
+    assert_eq!(seen(&h), (false, 1, 1, true));
+    assert_eq!(h.running(&probe).len(), 1);
+    assert!(!resume(&mut h), "an open swarm restarts nothing");
+}

@@ -152,7 +152,9 @@ pub(super) fn probe_plan(
     plan.paths = vec![Vec::new(); plan.hosts.len()];
     plan.former_keys = former_keys(view, &plan.hosts);
     add_nodes(&mut plan);
-    add_published(&mut plan, view);
+    if !view.is_closed() {
+        add_published(&mut plan, view);
+    }
     plan
 }
 

@@ -44,8 +44,8 @@ pub(super) async fn follow(here: &LocalControl, shared: &watch::Sender<Listing>)
         let notices = all.map(|it| Notice {
             id: it.id(),
             severity: it.severity.name().into(),
+            text: problems::masked(&here.machine.view(), &it),
             kind: it.kind,
-            text: it.text,
             remedy: it.remedy,
             ..Notice::default()
         });

@@ -9,6 +9,11 @@ impl crate::Store {
     pub fn encryption(&self) -> model::encryption::Encryption {
         self.cluster().map(|it| it.encryption).unwrap_or_default()
     }
+
+    /// Whether the swarm is a [closed](model::closed) clone.
+    pub fn is_closed(&self) -> bool {
+        self.cluster().is_some_and(|it| it.routing.suspended)
+    }
 }
 
 impl Run<'_> {

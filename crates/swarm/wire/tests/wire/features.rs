@@ -90,6 +90,7 @@ fn evidence(feature: Feature) -> &'static str {
         UnsavedWrites => "UpdateConfig.is_order_unset ",
         ContainerDetails => "ContainerStatus.details ",
         BucketVersions => "BackupTarget.keeps_versions ",
+        AutoEncryption | ClosedClones => "UpdateConfig.is_order_unset ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
 }

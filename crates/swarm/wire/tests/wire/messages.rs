@@ -616,6 +616,7 @@ pub(crate) fn assignments() -> BoxedStrategy<Assignments> {
                 claims,
                 default_log_driver,
                 initializes: task.slot % 2 == 0,
+                is_closed: task.slot % 3 == 0,
                 awaited: model::listening::AwaitedPorts {
                     ports: vec![80, task.slot as u16],
                     required: vec![80],

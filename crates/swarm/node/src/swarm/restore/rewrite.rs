@@ -355,6 +355,15 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster, hosts_lost: bool) -> Vec<
          `user update` and `user renew`",
         Vec::from_iter(cluster.users.list.iter().map(|it| it.name.as_str())),
     );
+    let leads_out = |it: &&Arc<Service>| {
+        cluster.routing.suspended
+            && model::closed::way_out(&it.spec.task, &it.spec.labels).is_some()
+    };
+    let held = state.services.iter().filter(leads_out);
+    list(
+        "Services that do not start in a closed clone, because they could act outside it",
+        held.map(|it| it.spec.name.as_str()).collect(),
+    );
     match (&saved.spec.unlock_key, &cluster.spec.unlock_key) {
         (_, Some(_)) => notes.push(
             "Autolock is on, with the key that the swarm had at the backup: `starling swarm unlock-key` displays it.".into(),
@@ -362,9 +371,8 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster, hosts_lost: bool) -> Vec<
         (Some(_), None) => notes.push("Autolock is off in a clone.".into()),
         (None, None) => {}
     }
-    let has_routes = state.services.iter().any(|it| !it.spec.routes.is_empty());
-    if cluster.routing.suspended && (has_routes || !cluster.routing.addresses.is_empty()) {
-        notes.push("A clone orders no certificate and announces no floating address until `starling route resume`.".into());
+    if cluster.routing.suspended {
+        notes.push("A clone is closed until `starling route resume`: its tasks reach only each other, and it has no published port, route or floating address.".into());
     }
     if cluster
         .volume_backups
