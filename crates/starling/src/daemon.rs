@@ -198,6 +198,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     };
     isolation::plain::spawn(Collector::of(&parts).alone(swarm.clone()));
     isolation::plain::spawn(crate::devices::follow(host.clone(), swarm.clone()));
+    crate::host_routes::start(host.clone(), swarm.clone()).await;
     let members = isolation::plain::spawn(membership::follow(parts, stop.clone()));
     if let Some(address) = config.metrics_addr.clone() {
         exporter::start(address, &host, engine.clone(), swarm.clone());

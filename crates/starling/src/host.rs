@@ -27,6 +27,8 @@ pub(crate) struct Host {
     /// The network warnings that were most recently logged.
     network_warnings: RwLock<Vec<String>>,
     pub(crate) devices: crate::devices::Devices,
+    /// See [`NodeDescription::routes`].
+    pub(crate) routes: RwLock<Vec<ipnet::IpNet>>,
     pub(crate) disk_space: DiskSpace,
     pub(crate) hold: node::swarm::Hold,
     pub(crate) routing: Routing,
@@ -45,6 +47,7 @@ impl Host {
             local_backups: LocalBackups::open(&config.data_root),
             config: RwLock::new(Arc::new(config)),
             network_warnings: RwLock::default(),
+            routes: RwLock::default(),
         }
     }
 
@@ -105,6 +108,7 @@ impl node::Host for Host {
 
     fn describe(&self) -> NodeDescription {
         let (config, offer) = (self.config(), self.devices.offer());
+        let release = self.hold.release();
         NodeDescription {
             hostname: host::hostname(),
             platform: host::platform(),
@@ -114,7 +118,11 @@ impl node::Host for Host {
             generic: [config.generic_resources.clone(), offer.resources].concat(),
             device_aliases: offer.aliases,
             allows_privileged: config.allow_privileged_services,
-            features: self.hold.release().features(),
+            features: release.features(),
+            routes: match model::Feature::HostRoutes.is_in(release.format()) {
+                true => isolation::read_lock(&self.routes).clone(),
+                false => Vec::new(),
+            },
             disk_nearly_full: self.disk_space.is_nearly_full(),
             // These depend on the node's cluster, if any.
             unlock_fingerprint: String::new(),

@@ -11,6 +11,7 @@ mod dockerd;
 mod ending;
 mod exporter;
 mod host;
+mod host_routes;
 mod kept_sockets;
 mod lock;
 mod log;

@@ -122,13 +122,17 @@ pub fn resolve_remote(text: &str) -> String {
     }
 }
 
+/// Whether a device has the name of one of Starling's bridges with an address, or of its encrypted tunnel.
+pub(crate) fn is_ours(name: &str) -> bool {
+    name.starts_with("starling") || name.starts_with("sl-")
+}
+
 /// The only address that this host has: its only IPv4 one, or its only IPv6 one if it has no IPv4.
 ///
 /// # Errors
 /// When there is none, or more than one.
 pub fn system_address(interfaces: &[Interface]) -> Result<IpAddr, AddressError> {
     let usable = interfaces.iter().filter(|i| i.up && !i.loopback);
-    let is_ours = |name: &str| name.starts_with("starling") || name.starts_with("sl-");
     let usable = usable.filter(|i| !(i.bridge && is_ours(&i.name)));
     // Other containers' bridges have addresses too. A bridge counts only if it is where the host's own address must be.
     let has_other = usable.clone().any(|i| !i.bridge && !i.addresses.is_empty());

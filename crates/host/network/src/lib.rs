@@ -37,6 +37,7 @@ pub mod doctor;
 mod firewall;
 pub mod floating;
 mod holder;
+mod host_routes;
 mod interfaces;
 mod kernel;
 pub mod local;
@@ -55,6 +56,7 @@ pub use address::{
 };
 pub use bag::Bag;
 pub use holder::Holder;
+pub use host_routes::HostRoutes;
 pub use interfaces::{Interface, NetlinkError, interfaces};
 pub use kernel::KernelError;
 pub use kernel::sysctl::has_v6 as has_ipv6;

@@ -210,6 +210,7 @@ features! {
     BucketVersions:   "the record that a bucket keeps versions", V0_8, Managers;
     AutoEncryption:   "encryption that begins with a public address", V0_8, Managers;
     ClosedClones:     "the tasks of a closed clone",          V0_8, OwnNode;
+    HostRoutes:       "the routes that hosts report",         V0_8, Managers;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

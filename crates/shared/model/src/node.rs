@@ -5,6 +5,7 @@ use crate::network::TunnelKey;
 use crate::task::{GenericResource, Platform, Resources};
 use crate::trust::CertificateRecord;
 use crate::{Feature, Features, Labels, Meta, NodeId, Timestamp};
+use ipnet::IpNet;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -92,6 +93,11 @@ impl Node {
     pub fn data_path(&self) -> Option<IpAddr> {
         let own = self.description.as_ref().and_then(|it| it.data_path);
         own.or_else(|| self.status.addr.parse().ok())
+    }
+
+    /// See [`NodeDescription::routes`].
+    pub fn routes(&self) -> &[IpNet] {
+        self.description.as_ref().map_or(&[], |it| &it.routes)
     }
 
     /// See [`NodeDescription::disk_nearly_full`].
@@ -203,7 +209,13 @@ pub struct NodeDescription {
     pub disk_nearly_full: bool,
     /// What its version can do.
     pub features: Features,
+    /// The subnets that its host reaches by routes other than the default one and Starling's own. An overlay that overlaps
+    /// one hides it from its tasks.
+    pub routes: Vec<IpNet>,
 }
+
+/// The most routes in a description. All managers store them, and a host that speaks BGP may have a million.
+pub const MAX_ROUTES: usize = 64;
 
 /// Liveness of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -4,9 +4,11 @@
 mod address;
 mod joining;
 mod networks;
+mod routes;
 mod standalone_containers;
 
 pub use networks::{NetworkError, contains_host, network, network_beside};
+pub use routes::{HiddenRoute, could_avoid_route, hidden_route};
 pub use standalone_containers::standalone_container_addresses;
 
 pub use joining::Memory;

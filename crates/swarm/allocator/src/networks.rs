@@ -101,7 +101,7 @@ pub fn network_beside(
                     let count = 1u128 << (size - pool.prefix_len());
                     (0..count).rev().map_while(move |at| cut(pool, size, at))
                 });
-                free(view, others, cuts)?
+                free_of_routes(view, others, &pools, cuts)?
             }
             false => {
                 let cuts = pools.iter().flat_map(|pool| {
@@ -109,7 +109,7 @@ pub fn network_beside(
                     let from = u128::from(defaults.pools.is_empty());
                     (from..).map_while(move |at| cut(pool, size, at))
                 });
-                free(view, others, cuts)?
+                free_of_routes(view, others, &pools, cuts)?
             }
         };
         subnets.insert(0, subnet);
@@ -119,6 +119,7 @@ pub fn network_beside(
         subnets.push(free(
             view,
             others,
+            &[],
             (0..).map_while(|at| cut(&pool, V6_SUBNET, at)),
         )?);
     }
@@ -161,10 +162,23 @@ fn hosts(view: &Store) -> impl Iterator<Item = IpAddr> {
         .filter(|host| !host.is_loopback())
 }
 
-/// The first candidate subnet that overlaps no network and contains no host address.
+/// Like [`free`], and avoids as many of the hosts' routes as the pools allow.
+fn free_of_routes(
+    view: &Store,
+    others: &[&Network],
+    pools: &[IpNet],
+    cuts: impl Iterator<Item = IpNet> + Clone,
+) -> Result<Subnet, NetworkError> {
+    (crate::routes::to_avoid(view, pools).iter())
+        .find_map(|routes| free(view, others, routes, cuts.clone()).ok())
+        .ok_or(NetworkError::Exhausted)
+}
+
+/// The first candidate subnet that overlaps no network and none of `routes`, and contains no host address.
 fn free(
     view: &Store,
     others: &[&Network],
+    routes: &[IpNet],
     mut cuts: impl Iterator<Item = IpNet>,
 ) -> Result<Subnet, NetworkError> {
     let hosts = BTreeSet::from_iter(hosts(view));
@@ -175,9 +189,11 @@ fn free(
             .is_some()
     };
     let taken = others.iter().flat_map(|network| &network.subnets);
-    let mut taken = Vec::from_iter(taken.map(|it| (it.net.network(), it.net.broadcast())));
+    let taken = Vec::from_iter(taken.map(|it| it.net).chain(routes.iter().copied()));
+    let taken = IpNet::aggregate(&taken).into_iter();
+    let mut taken = Vec::from_iter(taken.map(|it| (it.network(), it.broadcast())));
     taken.sort_unstable();
-    // Subnets do not overlap, so only the last one that starts before a candidate's end can reach into it.
+    // Aggregated subnets do not overlap, so only the last one that starts before a candidate's end can reach into it.
     let is_taken = |net: &IpNet| {
         let after = taken.partition_point(|(first, _)| *first <= net.broadcast());
         taken[..after]

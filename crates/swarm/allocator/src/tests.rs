@@ -438,3 +438,54 @@ fn subnets_come_from_the_pools_of_the_cluster() {
     let others = ["a", "b", "c"].map(|name| subnet(name, false));
     assert_eq!(others, ["10.20.0.0/26", "10.20.0.64/26", "10.30.0.0/26"]);
 }
+
+#[test]
+fn new_networks_avoid_the_routes_of_hosts_as_far_as_the_pool_allows() {
+    let make = |store: &Store, ingress| {
+        let spec = NetworkSpec {
+            ingress,
+            ..NetworkSpec::default()
+        };
+        network(store, "new".into(), Arc::new(spec)).unwrap()
+    };
+    for (routes, expected, hidden) in [
+        ("192.168.0.0/16", ["10.0.1.0/24", "10.255.0.0/16"], None),
+        (
+            "10.0.1.0/24 10.0.2.50/32 10.255.3.0/24",
+            ["10.0.3.0/24", "10.254.0.0/16"],
+            None,
+        ),
+        (
+            "10.0.0.0/16 10.0.0.1/32",
+            ["10.1.0.0/24", "10.255.0.0/16"],
+            None,
+        ),
+        (
+            "10.0.0.0/8 10.0.1.0/24",
+            ["10.0.2.0/24", "10.255.0.0/16"],
+            Some("10.0.0.0/8"),
+        ),
+        (
+            "10.0.0.0/9 10.128.0.0/9",
+            ["10.0.1.0/24", "10.255.0.0/16"],
+            Some("10.0.0.0/9"),
+        ),
+    ] {
+        let mut store = Store::new();
+        let earlier = make(&store, true);
+        let description = Box::new(model::NodeDescription {
+            routes: routes.split(' ').map(|it| it.parse().unwrap()).collect(),
+            ..Default::default()
+        });
+        let id = "n".into();
+        let describe = Change::SetNodeDescription { id, description };
+        apply(&mut store, vec![node("n"), describe]);
+        let made = [false, true].map(|ingress| make(&store, ingress));
+        let subnets = made.each_ref().map(|it| it.subnets[0].net.to_string());
+        assert_eq!(subnets, expected, "{routes}");
+        let found = hidden_route(&store, &made[0]).map(|it| it.route.to_string());
+        assert_eq!(found.as_deref(), hidden, "{routes}");
+        let has_moved = made[1].subnets != earlier.subnets;
+        assert_eq!(could_avoid_route(&store, &earlier), has_moved, "{routes}");
+    }
+}

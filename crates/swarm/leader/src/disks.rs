@@ -1,4 +1,4 @@
-//! Records which nodes have a nearly full disk. A session has the node's last word, and the log follows it.
+//! Records which nodes have a nearly full disk, and the routes that an older log format could not hold. A session has the node's last word, and the log follows it.
 
 use super::{Leader, SessionId, Step};
 use model::{Change, Feature, NodeDescription, NodeId};
@@ -8,6 +8,9 @@ use store::{Changed, Event, Store};
 /// The description without what older managers would drop.
 pub(super) fn recordable(view: &Store, mut description: NodeDescription) -> NodeDescription {
     description.disk_nearly_full &= view.has(Feature::FullDisks);
+    if !view.has(Feature::HostRoutes) {
+        description.routes.clear();
+    }
     description
 }
 
@@ -36,8 +39,8 @@ impl Leader {
             _ => None,
         });
         let mut nodes: BTreeSet<&NodeId> = touched.collect();
-        if !self.records_disks && step.view.has(Feature::FullDisks) {
-            self.records_disks = true;
+        if self.described_in != step.view.format() {
+            self.described_in = step.view.format();
             nodes.extend(self.sessions.keys());
         }
         let unrecorded = |node| self.unrecorded_disk(step.view, node);
@@ -47,10 +50,13 @@ impl Leader {
 
     fn unrecorded_disk(&self, view: &Store, node: &NodeId) -> Option<Change> {
         let said = &self.sessions.get(node)?.description;
-        let differs = view.node(node)?.disk_nearly_full() != said.disk_nearly_full;
-        (differs && view.has(Feature::FullDisks)).then(|| Change::SetNodeDescription {
+        let known = view.node(node)?;
+        let lacks_disk =
+            known.disk_nearly_full() != said.disk_nearly_full && view.has(Feature::FullDisks);
+        let lacks_routes = known.routes() != said.routes && view.has(Feature::HostRoutes);
+        (lacks_disk || lacks_routes).then(|| Change::SetNodeDescription {
             id: node.clone(),
-            description: Box::new(said.clone()),
+            description: Box::new(recordable(view, said.clone())),
         })
     }
 }

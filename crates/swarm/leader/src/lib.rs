@@ -98,8 +98,8 @@ pub struct Leader {
     liveness: liveness::Liveness,
     /// See [`Leader::has_read_until`].
     read_until: Option<Timestamp>,
-    /// Whether the log format has room for full disks.
-    records_disks: bool,
+    /// The log format with which all sessions' descriptions were last compared.
+    described_in: u32,
     /// The node for which the next stage of encryption last had to wait.
     encryption_awaits: Option<NodeId>,
     leaving: leaving::Leaving,
@@ -142,7 +142,7 @@ impl Leader {
             sessions: BTreeMap::new(),
             liveness: liveness::Liveness::default(),
             read_until: None,
-            records_disks: false,
+            described_in: 0,
             encryption_awaits: None,
             leaving: leaving::Leaving::default(),
             networks: BTreeSet::new(),

@@ -47,13 +47,30 @@ impl Links {
 
     /// The destinations of all IPv4 routes except the default route.
     pub(crate) async fn routed(&self) -> Result<Vec<IpNet>, KernelError> {
+        let routes = self.routes_v4().await?;
+        Ok(routes.iter().filter_map(destination).collect())
+    }
+
+    /// Those of them that lead somewhere, except by one of these devices.
+    pub(crate) async fn routed_without(
+        &self,
+        devices: &BTreeSet<u32>,
+    ) -> Result<Vec<IpNet>, KernelError> {
+        let is_excluded = |it: &RouteAttribute| matches!(it, RouteAttribute::Oif(index) if devices.contains(index));
+        let mut routes = self.routes_v4().await?;
+        routes.retain(|it| {
+            it.header.kind == RouteType::Unicast && !it.attributes.iter().any(is_excluded)
+        });
+        Ok(routes.iter().filter_map(destination).collect())
+    }
+
+    async fn routes_v4(&self) -> Result<Vec<RouteMessage>, KernelError> {
         let question = RouteMessageBuilder::<Ipv4Addr>::new().build();
         let routes: Result<Vec<RouteMessage>, _> = {
             let request = self.handle.route().get(question);
             request.execute().try_collect().await
         };
-        let routes = routes.tried(|| "list the routes of this host".to_owned())?;
-        Ok(routes.iter().filter_map(destination).collect())
+        routes.tried(|| "list the routes of this host".to_owned())
     }
 
     /// The index of the device by which packets to an address would leave, if there is a route.

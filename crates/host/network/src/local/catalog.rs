@@ -14,9 +14,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-/// A route with a shorter prefix is treated as part of a split default route, as VPNs set them.
-const WIDEST_ROUTE: u8 = 8;
-
 /// Nanoseconds since 1970.
 pub(super) fn now() -> i64 {
     let since = UNIX_EPOCH.elapsed().unwrap_or_default();
@@ -29,7 +26,7 @@ pub(crate) async fn subnets_in_use(
     upstreams: &Upstreams,
 ) -> std::result::Result<Vec<IpNet>, KernelError> {
     let mut used = links.routed().await?;
-    used.retain(|route| route.prefix_len() >= WIDEST_ROUTE);
+    used.retain(|route| route.prefix_len() >= crate::host_routes::WIDEST_ROUTE);
     used.extend(links.addresses().await?.iter().map(|owned| owned.address));
     used.extend(
         upstreams

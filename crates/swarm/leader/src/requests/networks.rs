@@ -210,11 +210,13 @@ pub(crate) fn before_switch(
     usable_ingress(context)
 }
 
-/// The changes that create the ingress network if there is none, or replace an unused one that contains a node.
+/// The changes that create the ingress network if there is none, or replace an unused one that contains a node or hides a route.
 fn usable_ingress(context: &mut RequestContext<'_>) -> Result<Vec<Change>, Rejected> {
     let ingress = context.view.networks().find(|network| network.spec.ingress);
-    let replaced = unused_ingress(context)
-        .filter(|_| ingress.is_some_and(|it| allocator::contains_host(context.view, it)));
+    let is_in_the_way = |it: &Arc<Network>| {
+        allocator::contains_host(context.view, it) || allocator::could_avoid_route(context.view, it)
+    };
+    let replaced = unused_ingress(context).filter(|_| ingress.is_some_and(is_in_the_way));
     if ingress.is_some() && replaced.is_none() {
         return Ok(Vec::new());
     }

@@ -135,6 +135,32 @@ fn a_full_disk_is_recorded_only_when_all_managers_know_of_such() {
 }
 
 #[test]
+fn routes_are_recorded_only_when_all_managers_know_of_such() {
+    let mut harness = Harness::new(&["a"]);
+    let routes = vec!["10.0.1.0/24".parse().unwrap()];
+    harness.step(Input::SessionOpened {
+        node: "a".into(),
+        session: SessionId(1000),
+        description: NodeDescription {
+            disk_nearly_full: true,
+            routes: routes.clone(),
+            ..description("a")
+        },
+        addr: harness.addr.into(),
+        absence_limit: None,
+        presence_port: None,
+        held: None,
+    });
+    harness.upgrade_for_disks();
+    assert!(harness.is_full("a"));
+    assert!(harness.store.node(&"a".into()).unwrap().routes().is_empty());
+    let format = model::Feature::HostRoutes.format();
+    harness.write(vec![Change::RaiseFormat { format }]);
+    harness.settle();
+    assert_eq!(harness.store.node(&"a".into()).unwrap().routes(), routes);
+}
+
+#[test]
 fn the_last_report_counts_although_an_earlier_one_is_in_flight() {
     let mut harness = Harness::new(&["a"]);
     harness.upgrade_for_disks();

@@ -4,6 +4,7 @@ mod findings;
 mod paths;
 mod questions;
 mod records;
+mod routes;
 #[cfg(test)]
 mod tests;
 
@@ -131,6 +132,7 @@ impl Doctor {
         let mut diagnosis = diagnose(&plan, &answers);
         diagnosis.checked.extend(listed(&self.machine.view()));
         diagnosis.findings.extend(of_records.findings);
+        (diagnosis.findings).extend(routes::hidden(&self.machine.view()));
         diagnosis.unchecked.extend(of_records.unchecked);
         diagnosis
     }

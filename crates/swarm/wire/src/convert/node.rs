@@ -6,7 +6,7 @@ use super::rules::{OmitDefault, Required, Rule, TextOrEmpty};
 use crate::DecodeError;
 use crate::pb::objects as pb;
 use model::device::DeviceAlias;
-use model::node::{Away, ManagerStatus};
+use model::node::{Away, MAX_ROUTES, ManagerStatus};
 use model::task::{Platform, Resources};
 use model::{Node, NodeDescription, NodeSpec, NodeStatus};
 
@@ -45,6 +45,7 @@ impl Wire<pb::NodeDescription> for NodeDescription {
             data_path: TextOrEmpty("address").write(&self.data_path),
             lacks_ipv6: self.lacks_ipv6,
             disk_nearly_full: self.disk_nearly_full,
+            routes: self.routes.iter().map(ToString::to_string).collect(),
             ..write_features(self.features)
         }
     }
@@ -65,6 +66,10 @@ impl Wire<pb::NodeDescription> for NodeDescription {
             data_path: TextOrEmpty("address").read(description.data_path)?,
             lacks_ipv6: description.lacks_ipv6,
             disk_nearly_full: description.disk_nearly_full,
+            // They only guide the choice of subnets, so one that is unreadable must not keep the node out.
+            routes: (description.routes.iter().take(MAX_ROUTES))
+                .filter_map(|it| it.parse().ok())
+                .collect(),
         })
     }
 }

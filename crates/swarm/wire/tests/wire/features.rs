@@ -91,6 +91,7 @@ fn evidence(feature: Feature) -> &'static str {
         ContainerDetails => "ContainerStatus.details ",
         BucketVersions => "BackupTarget.keeps_versions ",
         AutoEncryption | ClosedClones => "UpdateConfig.is_order_unset ",
+        HostRoutes => "NodeDescription.routes ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
 }

@@ -55,6 +55,7 @@ pub fn description() -> BoxedStrategy<NodeDescription> {
             tunnel_key: d.7.1,
             data_path: d.7.2,
             lacks_ipv6: d.7.3,
+            routes: Vec::from_iter(d.7.2.map(Into::into)),
             disk_nearly_full: d.6 != d.7.3,
             features: feature::Release::ALL[usize::from(d.7.0) * 2 + usize::from(d.7.3)].features(),
         })
