@@ -43,7 +43,7 @@ fn no_client_adds_a_writer_or_drops_the_protection() -> Result<()> {
     let clients = Vec::from_iter(clients.chain(["starling".into()]));
     fs::write(reader.dir().join("compose.yaml"), FILE)?;
     reader.sh(&format!(
-        "mkdir backups; echo correct horse battery >pass; starling backup set $PWD/backups --passphrase-file pass
+        "mkdir backups; echo correct horse battery | starling backup set $PWD/backups --passphrase-file -
          starling {deploy} --protect shop"
     ))?;
     log_is("shop_db", "start")?;

@@ -163,6 +163,8 @@ impl Reader<'_> {
         ] {
             fs::write(cluster.dir().join("site").join(name), text + "\n")?;
         }
+        let keys = "mkdir ~/.keys; cd site; mv s3.txt passphrase.txt ~/.keys";
+        self.operator.says(keys, &[])?;
         for host in cluster.managers() {
             on(host, "echo 127.0.0.1 registry-1.docker.io >>/etc/hosts")?;
         }
@@ -287,8 +289,8 @@ impl Reader<'_> {
             "sleep 1; starling volume backup ls shop_data | sed 1d | grep .",
             &[],
         )?;
-        let inspect = "starling swarm backup inspect s3://backups/shop --passphrase-file passphrase.txt \
-                       --s3-endpoint https://s3.example.com --s3-credentials-file s3.txt";
+        let inspect = "starling swarm backup inspect s3://backups/shop --passphrase-file ~/.keys/passphrase.txt \
+                       --s3-endpoint https://s3.example.com --s3-credentials-file ~/.keys/s3.txt";
         let inspect = format!("cd site; {}", self.adapted(inspect));
         self.operator.soon(&inspect, &["2 services"])?;
         self.reads("Check it")?;

@@ -80,8 +80,8 @@ fn a_dropped_table_and_a_lost_host_come_back() -> Result<()> {
     overrides(&mut reader, json!({"web": web, "db": {"volumes": binds}}))?;
     reader.sh(&format!(
         "starling swarm init --advertise-addr {}; '{REPOSITORY}/scripts/lib/postgres-image' starling bare
-        mkdir /mnt/backups; echo correct horse battery staple >passphrase.txt
-        starling backup set /mnt/backups --passphrase-file passphrase.txt",
+        mkdir /mnt/backups ~/.keys; echo correct horse battery staple >~/.keys/passphrase.txt
+        starling backup set /mnt/backups --passphrase-file ~/.keys/passphrase.txt",
         m1.address()
     ))?;
     reader.follows_until(&page, "Get a dropped table back")?;
@@ -136,7 +136,7 @@ fn a_dropped_table_and_a_lost_host_come_back() -> Result<()> {
     m1.crash()?;
     reader.host = "m2".into();
     let restore = format!(
-        "starling swarm restore /mnt/backups --passphrase-file passphrase.txt --advertise-addr {} --hosts-lost",
+        "starling swarm restore /mnt/backups --passphrase-file ~/.keys/passphrase.txt --advertise-addr {} --hosts-lost",
         m2.address()
     );
     has(

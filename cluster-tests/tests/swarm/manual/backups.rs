@@ -32,7 +32,8 @@ fn has_rows(host: &Host, volume: &str, expected: &str) -> Result<()> {
 
 /// Waits until the newest state has these contents, without asking for a backup.
 fn is_saved(reader: &Reader, contents: &str) -> Result<()> {
-    let inspect = "sleep 0.5; starling backup verify /mnt/backups --passphrase-file passphrase.txt";
+    let inspect =
+        "sleep 0.5; starling backup verify /mnt/backups --passphrase-file ~/.keys/passphrase.txt";
     eventually("the deploy is saved", DEADLINE, || {
         has(&reader.sh(inspect)?, contents)
     })
@@ -96,7 +97,8 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
             reader.follows(&restore, "Rehearse")?;
             has_rows(m4, "shop_data", "good")?;
             has(&m4.cli_refuses("backup create", &[])?, "has no destination")?;
-            let passphrase = reader.dir().join("passphrase.txt");
+            let passphrase = cluster.dir().join("passphrase.txt");
+            fs::copy(reader.dir().join(".keys/passphrase.txt"), &passphrase)?;
             let set = format!(
                 "backup set {} --passphrase-file {}",
                 destination.display(),
@@ -138,18 +140,20 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
         is_saved(&reader, "1 services, 1 secrets")?;
 // The state and the backup that are restored are from before this.
 reader.follows(&backup, "Change the passphrase")?;
-ensure!(reader.sh("starling backup verify /mnt/backups --passphrase-file passphrase.txt").is_err());
-reader.sh("mv new.txt passphrase.txt; starling volume backup create shop_data")?;
+ensure!(reader.sh("starling backup verify /mnt/backups --passphrase-file ~/.keys/passphrase.txt").is_err());
+reader.sh("mv ~/.keys/new.txt ~/.keys/passphrase.txt; starling volume backup create shop_data")?;
 m2.crash()?;
         w1.crash()?;
-        reader.follows(&restore, "If all hosts are lost")?;
+        reader.follows(&restore, "Restore an earlier time")?;
         ensure!(m3.cli_words("secret ls -q", &[])?.trim().is_empty());
 has_rows(m3, "shop_data", "good")?;
 has(&m3.cli_refuses("volume backup create shop_data", &[])?, "passphrase of the destination was changed")?;
 reader.host = "m3".into();
-reader.sh("starling backup passphrase --passphrase-file passphrase.txt; starling volume backup create shop_data").map(drop)
+reader.sh("starling backup passphrase --passphrase-file ~/.keys/passphrase.txt; starling volume backup create shop_data").map(drop)
     })?;
     backup.finish()?;
+    // The test of `swarm create` runs these, because they need bare servers.
+    restore.examples("If all hosts are lost")?;
     restore.finish()?;
     cluster.take_down()
 }

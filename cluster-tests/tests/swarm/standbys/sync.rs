@@ -275,7 +275,7 @@ fn sync_begins_and_ends_and_works_with_restarts_backups_and_moves() -> Result<()
             sh(first, &format!("starling {query} | grep -Fx $(starling volume inspect -f {{{{.Mountpoint}}}} data)"))?;
         }
         says(manager, "starling volume export data | tar -t", "host")?;
-        says(manager, "mkdir backups; echo correct horse battery >pass; starling volume backup target set $PWD/backups --passphrase-file pass
+        says(manager, "mkdir backups; echo correct horse battery | starling volume backup target set $PWD/backups --passphrase-file -
              starling volume backup create data; starling volume backup cat data file", "copied")
     })?;
     story.step("it moves to its standby, and back at a shutdown", || {

@@ -22,7 +22,7 @@ const BACK_UP: &str = "starling volume backup create data";
 pub(super) fn prepare(host: &Host, shared: &Path) -> Result<()> {
     let shared = shared.display();
     sh(host, &format!("mkdir -p {shared} ../backups; cp {REPOSITORY}/scripts/lib/random-writes.py {shared}; : >{shared}/progress
-        echo correct horse battery >pass; starling volume backup target set $(realpath ../backups) --passphrase-file pass"))
+        echo correct horse battery >pass; cat pass | starling volume backup target set $(realpath ../backups) --passphrase-file -"))
     .map(drop)
 }
 

@@ -36,6 +36,9 @@ pub enum Error {
     /// The daemon's address is invalid.
     #[error("{0}")]
     Host(String),
+    /// Nothing accepts connections on a host's SSH port.
+    #[error("{0}")]
+    Unreachable(String),
     /// The connection broke, or the response is not HTTP.
     #[error("lost the connection to the daemon: {0}")]
     Transport(String),

@@ -26,8 +26,26 @@ const RESPONSE: &[u8] = b"HTTP/1.";
 /// The most bytes that may precede it. A message of the day has a few hundred.
 const MAX_GREETING_BYTES: usize = 64 << 10;
 
-/// While connections are shared: the directory of their sockets, and whether the user's settings share those of an address.
-static SHARING: Mutex<Option<(String, BTreeMap<String, bool>)>> = Mutex::new(None);
+/// How connections are shared, while they are.
+static SHARING: Mutex<Option<Sharing>> = Mutex::new(None);
+
+struct Sharing {
+    /// The directory of their sockets.
+    directory: String,
+    /// Whether the user's settings share the connections of an address.
+    known: BTreeMap<String, bool>,
+    includes_unattended: bool,
+}
+
+impl Sharing {
+    fn options(&self) -> [String; 3] {
+        [
+            "-oControlMaster=auto".to_owned(),
+            format!("-oControlPath={}/%C", self.directory),
+            format!("-oControlPersist={PERSIST_SECONDS}"),
+        ]
+    }
+}
 
 /// While this exists, the process has one SSH connection to each host. A firewall may limit them, as `ufw limit` does.
 pub struct SharedSsh(());
@@ -36,6 +54,33 @@ impl SharedSsh {
     /// If it cannot create a directory, each stream has its own connection.
     #[must_use]
     pub fn begin() -> SharedSsh {
+        SharedSsh::with(false)
+    }
+
+    /// Also shares the connections that ask no questions. A connection keeps the groups that the user had when it was opened,
+    /// so the caller must close it after it has changed those.
+    #[must_use]
+    pub fn begin_unattended() -> SharedSsh {
+        SharedSsh::with(true)
+    }
+
+    /// Whether the connections that ask no questions are shared.
+    pub fn includes_unattended() -> bool {
+        (lock(&SHARING).as_ref()).is_some_and(|it| it.includes_unattended)
+    }
+
+    /// The options of an `ssh` that asks no questions. It never uses the user's shared connections, whose groups may be
+    /// outdated. A host that is silent for 60 s is given up.
+    pub fn unattended_options() -> Vec<String> {
+        let mut options = vec!["-oBatchMode=yes".into(), "-oServerAliveInterval=20".into()];
+        match lock(&SHARING).as_ref().filter(|it| it.includes_unattended) {
+            Some(sharing) => options.extend(sharing.options()),
+            None => options.push("-oControlPath=none".into()),
+        }
+        options
+    }
+
+    fn with(includes_unattended: bool) -> SharedSsh {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         // On macOS, a path below TMPDIR is too long for a socket.
         let directory = format!(
@@ -44,14 +89,18 @@ impl SharedSsh {
             now.subsec_nanos()
         );
         let created = std::fs::DirBuilder::new().mode(0o700).create(&directory);
-        *lock(&SHARING) = created.ok().map(|()| (directory, BTreeMap::new()));
+        *lock(&SHARING) = created.ok().map(|()| Sharing {
+            directory,
+            known: BTreeMap::new(),
+            includes_unattended,
+        });
         SharedSsh(())
     }
 }
 
 impl Drop for SharedSsh {
     fn drop(&mut self) {
-        let Some((directory, _)) = lock(&SHARING).take() else {
+        let Some(Sharing { directory, .. }) = lock(&SHARING).take() else {
             return;
         };
         // Whatever is left after a failure ends by itself.
@@ -197,24 +246,21 @@ impl Ssh {
     /// The options that share a connection. The user's own sharing stays, since a new login may need a second factor.
     fn sharing(&self) -> Option<[String; 3]> {
         let mut sharing = lock(&SHARING);
-        let (directory, known) = sharing.as_mut()?;
-        let is_shared = known.entry(self.address.clone()).or_insert_with(|| {
-            let mut ssh = std::process::Command::new("ssh");
-            let settings = ssh.arg("-G").args(&self.arguments).output();
-            let settings = settings.map(|it| it.stdout).unwrap_or_default();
-            let settings = String::from_utf8_lossy(&settings);
-            let mut paths = settings
-                .lines()
-                .filter_map(|it| it.strip_prefix("controlpath "));
-            paths.any(|it| it != "none")
-        });
-        (!*is_shared).then(|| {
-            [
-                "-oControlMaster=auto".to_owned(),
-                format!("-oControlPath={directory}/%C"),
-                format!("-oControlPersist={PERSIST_SECONDS}"),
-            ]
-        })
+        let sharing = sharing.as_mut()?;
+        let is_shared = *sharing
+            .known
+            .entry(self.address.clone())
+            .or_insert_with(|| {
+                let mut ssh = std::process::Command::new("ssh");
+                let settings = ssh.arg("-G").args(&self.arguments).output();
+                let settings = settings.map(|it| it.stdout).unwrap_or_default();
+                let settings = String::from_utf8_lossy(&settings);
+                let mut paths = settings
+                    .lines()
+                    .filter_map(|it| it.strip_prefix("controlpath "));
+                paths.any(|it| it != "none")
+            });
+        (!is_shared).then(|| sharing.options())
     }
 
     fn spawn(&self, kill_on_drop: bool) -> io::Result<(SshStream, Child)> {
@@ -222,8 +268,7 @@ impl Ssh {
         let its = OwnedFd::from(its);
         let mut ssh = Command::new("ssh");
         if self.is_unattended {
-            // A shared connection would keep the groups that the user had when it was opened.
-            ssh.args(["-oBatchMode=yes", "-oControlPath=none"]);
+            ssh.args(SharedSsh::unattended_options());
             ssh.stderr(Stdio::null());
         } else {
             ssh.args(self.sharing().into_iter().flatten());

@@ -34,11 +34,12 @@ A host without a swarm has only volumes to save, and takes 'set', 'show', 'passp
 const SET_HELP: &str = "\
 The swarm's state is saved now, regularly, and after each deploy. A volume is saved if its stack has --protect, or its service the label starling.backup.
 Keep the passphrase elsewhere: after the loss of all hosts, nothing else opens the backups. A swarm needs 16 characters or more.
+Files with keys must be outside of any project, because a deploy could upload them.
 The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from --s3-credentials-file.
 
 Examples:
-  starling backup set /mnt/backups --passphrase-file pass.txt
-  starling backup set s3://backups/shop --passphrase-file pass.txt \\
+  starling backup set /mnt/backups --passphrase-file ~/.keys/pass.txt
+  starling backup set s3://backups/shop --passphrase-file ~/.keys/pass.txt \\
       --s3-endpoint https://s3.example.com";
 
 /// The subcommands for backups.
@@ -65,7 +66,7 @@ pub enum BackupCommand {
     Create,
     /// Read a saved state, and display what it contains; needs no daemon
     #[command(
-        after_help = "Example:\n  starling backup verify /mnt/backups --passphrase-file pass.txt"
+        after_help = "Example:\n  starling backup verify /mnt/backups --passphrase-file ~/.keys/pass.txt"
     )]
     Verify(Box<VerifyArgs>),
     /// List the saved states, oldest first
@@ -77,7 +78,7 @@ pub enum BackupCommand {
     },
     /// Change the passphrase of all backups in the destination
     #[command(
-        after_help = "The old passphrase is not needed. If this is interrupted, repeat it with the same new one.\nThe data keeps its keys, so after a break-in use 'backup set' with a new folder instead.\n\nExample:\n  starling backup passphrase --passphrase-file new.txt"
+        after_help = "The old passphrase is not needed. If this is interrupted, repeat it with the same new one.\nThe data keeps its keys, so after a break-in use 'backup set' with a new folder instead.\n\nExample:\n  starling backup passphrase --passphrase-file ~/.keys/new.txt"
     )]
     Passphrase {
         /// Take the new passphrase from this file, or from STDIN

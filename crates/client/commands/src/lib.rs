@@ -9,6 +9,7 @@ pub mod container;
 pub mod context;
 pub mod going_back;
 pub mod image;
+mod key_files;
 pub mod login;
 pub mod network;
 pub mod node;

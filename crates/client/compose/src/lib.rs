@@ -21,7 +21,7 @@ mod yaml;
 
 pub use document::Document;
 pub use interpolate::Variable;
-pub use load::{Loaded, load, merged};
+pub use load::{FILE_NAMES, Loaded, load, merged};
 pub use model::*;
 pub use options::{Fallback, Files, Options};
 pub use problem::{Error, Remarks, Warning};

@@ -1,7 +1,7 @@
-//! What `machine` needs from the store of contexts.
+//! What `machine` needs from the store of contexts, and what it offers to the other commands.
 
 use api_types::managers::ManagerEndpoint;
-use client::{Host, Result};
+use client::{BoxedFuture, Host, Result};
 
 /// The contexts of machines. Each has the name of its machine.
 pub trait Contexts {
@@ -15,4 +15,12 @@ pub trait Contexts {
     fn remove(&self, name: &str) -> Result<bool>;
     /// Makes it the current context. Returns false if a flag or a variable overrides that.
     fn choose(&self, name: &str) -> Result<bool>;
+}
+
+/// The files of a host that may have no daemon yet, as root sees them.
+pub trait HostFiles {
+    /// Lists the sub-folder `folder` of a directory, which is empty if it does not exist. Fails if the directory does not.
+    fn list<'a>(&'a self, directory: &'a str, folder: &'a str) -> BoxedFuture<'a, Vec<String>>;
+    /// Reads the first `limit` bytes of a file.
+    fn read<'a>(&'a self, path: &'a str, limit: usize) -> BoxedFuture<'a, Vec<u8>>;
 }

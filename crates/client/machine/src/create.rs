@@ -109,6 +109,8 @@ pub(crate) async fn run(
             "a machine named default has no context: choose another name, or remove --use",
         ));
     }
+    // A virtual machine refuses connections while it boots, and has no limit.
+    let _shared = (machine.driver.vm().is_none()).then(client::SharedSsh::begin_unattended);
     let _lock = store.lock(name)?;
     let earlier = store.find(name)?;
     let progress = &mut Progress::new(&mut session.console, name, args.patience);

@@ -23,6 +23,7 @@ mod scp;
 mod ssh;
 mod ssh_config;
 mod store;
+mod survey;
 pub mod swarm;
 mod upgrade;
 
@@ -167,7 +168,10 @@ pub fn run<'a>(
                 Err(ssh::exec(machine.login()?.interactive(&args.command)))
             }
             Verb::Scp(args) => Err(ssh::exec(scp::command(store, args)?)),
-            Verb::Upgrade(args) => upgrade::run(session, store, args).await,
+            Verb::Upgrade(args) => {
+                let _shared = client::SharedSsh::begin_unattended();
+                upgrade::run(session, store, args).await
+            }
             Verb::Rm(args) => remove::run(session, store, contexts, args).await,
             Verb::Relay => qemu::relay::main().await,
         };

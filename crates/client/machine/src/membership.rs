@@ -4,12 +4,20 @@ use crate::daemon::Daemon;
 use crate::failed;
 use crate::progress::Progress;
 use crate::store::{Machine, Store};
+use crate::survey::SUBNET_SIZE;
 use api_types::swarm::{InitRequest, JoinRequest, Swarm};
 use clap::{ArgGroup, Args};
 use client::Result;
+use ipnet::Ipv4Net;
 use std::net::IpAddr;
 
-const LISTEN_ADDRESS: &str = "0.0.0.0:2377";
+/// The address on which a node listens that advertises this one.
+pub(crate) fn listen_address(advertised: &str) -> &'static str {
+    match advertised.parse() {
+        Ok(IpAddr::V6(_)) => "[::]:2377",
+        _ => "0.0.0.0:2377",
+    }
+}
 
 /// The flags of `create` for the swarm.
 #[derive(Debug, Clone, Default, Args)]
@@ -28,6 +36,9 @@ pub(crate) struct SwarmFlags {
     /// manager)
     #[arg(long, value_name = "ADDRESS", requires = "membership")]
     advertise_addr: Option<String>,
+    /// The pools of a new swarm's overlays.
+    #[arg(skip)]
+    pools: Vec<Ipv4Net>,
 }
 
 /// The manager that a machine joins.
@@ -38,16 +49,19 @@ pub(crate) struct Sponsor {
 
 impl SwarmFlags {
     /// The flags that initialize a swarm.
-    pub(crate) fn first() -> SwarmFlags {
+    pub(crate) fn first(address: Option<IpAddr>, pools: &[Ipv4Net]) -> SwarmFlags {
         SwarmFlags {
             swarm_init: true,
+            advertise_addr: address.map(|it| it.to_string()),
+            pools: pools.to_vec(),
             ..SwarmFlags::default()
         }
     }
 
     /// The flags that join the swarm of this machine.
-    pub(crate) fn joining(machine: &str, role: &str) -> SwarmFlags {
+    pub(crate) fn joining(machine: &str, role: &str, address: Option<IpAddr>) -> SwarmFlags {
         SwarmFlags {
+            advertise_addr: address.map(|it| it.to_string()),
             swarm_join: Some(machine.to_owned()),
             role: Some(role.to_owned()),
             ..SwarmFlags::default()
@@ -131,12 +145,14 @@ impl SwarmFlags {
             .ok()
             .filter(|address: &IpAddr| address.is_ipv4() && !address.is_loopback());
         let request = InitRequest {
-            listen_addr: LISTEN_ADDRESS.into(),
+            listen_addr: listen_address(self.advertise_addr.as_deref().unwrap_or_default()).into(),
             advertise_addr: self
                 .advertise_addr
                 .clone()
                 .or(reached_at.map(|it| it.to_string()))
                 .unwrap_or_default(),
+            default_addr_pool: self.pools.iter().map(ToString::to_string).collect(),
+            subnet_size: SUBNET_SIZE.into(),
             ..InitRequest::default()
         };
         daemon
@@ -183,7 +199,7 @@ impl SwarmFlags {
         progress.step(&format!("Joining the swarm of {name} as a {role}..."))?;
         let managers = nodes.into_iter().filter_map(|node| node.manager_status);
         let request = JoinRequest {
-            listen_addr: LISTEN_ADDRESS.into(),
+            listen_addr: listen_address(self.advertise_addr.as_deref().unwrap_or_default()).into(),
             advertise_addr: self.advertise_addr.clone().unwrap_or_default(),
             remote_addrs: managers
                 .filter(|it| it.reachability == "reachable")

@@ -2,7 +2,7 @@
 
 use crate::failed;
 use clap::Args;
-use client::Result;
+use client::{Error, Result, SharedSsh};
 use console::Console;
 use std::time::{Duration, Instant};
 
@@ -12,6 +12,8 @@ const POLL: Duration = Duration::from_millis(250);
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 /// The limit of one check, since a daemon that hangs keeps its connections open and never responds.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+/// The pause after a host has refused SSH. `ufw limit` counts the attempts of the last 30 s, also those that it rejects.
+const RATE_PAUSE: Duration = Duration::from_secs(35);
 
 /// The flag that limits waits.
 #[derive(Debug, Clone, Copy, Args)]
@@ -72,6 +74,27 @@ impl<'a> Progress<'a> {
         self.wait(what, Duration::MAX, check).await
     }
 
+    /// Contacts a host that has answered before, and tries once more after a pause if it refuses.
+    pub(crate) async fn despite_limit<T>(
+        &mut self,
+        mut contact: impl AsyncFnMut() -> Result<T>,
+    ) -> Result<T> {
+        match contact().await {
+            Err(Error::Unreachable(why)) => self.pause(&why).await?,
+            outcome => return outcome,
+        }
+        contact().await
+    }
+
+    async fn pause(&mut self, why: &str) -> Result<()> {
+        let seconds = RATE_PAUSE.as_secs();
+        self.step(&format!(
+            "Waiting {seconds} seconds, in case its firewall limits SSH connections: {why}"
+        ))?;
+        tokio::time::sleep(RATE_PAUSE).await;
+        Ok(())
+    }
+
     async fn wait<T>(
         &mut self,
         what: &str,
@@ -81,12 +104,17 @@ impl<'a> Progress<'a> {
         self.step(&format!("Waiting until {what}..."))?;
         let (begun, mut explained) = (Instant::now(), Vec::new());
         loop {
-            let why = match in_time(check()).await {
+            let (why, is_refused) = match in_time(check()).await {
                 Ok(found) => return Ok(found),
-                Err(err) => err.to_string(),
+                Err(err) => (err.to_string(), matches!(err, Error::Unreachable(_))),
             };
             if begun.elapsed() >= self.limit {
                 return Err(failed(format!("timed out waiting until {what}: {why}")));
+            }
+            // The commands that share connections reboot no host, so this one has answered a moment ago.
+            if is_refused && SharedSsh::includes_unattended() {
+                self.pause(&why).await?;
+                continue;
             }
             if begun.elapsed() >= explain_after && !explained.contains(&why) {
                 self.step(&format!("Still waiting: {why}"))?;
@@ -108,4 +136,31 @@ pub(crate) async fn in_time<T>(check: impl Future<Output = Result<T>>) -> Result
     tokio::time::timeout(CHECK_TIMEOUT, check)
         .await
         .map_err(late)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_host_that_refuses_is_left_alone_for_longer_than_its_firewall_remembers() {
+        let mut console = Console::new(std::io::sink(), std::io::sink());
+        let mut progress = Progress::new(&mut console, "m1", Patience::ONE_MINUTE);
+        let _shared = SharedSsh::begin_unattended();
+        for is_wait in [false, true] {
+            let mut attempts = Vec::new();
+            let contact = async || {
+                attempts.push(tokio::time::Instant::now());
+                match attempts.len() {
+                    1 => Err(Error::Unreachable("refused".into())),
+                    _ => Ok(()),
+                }
+            };
+            match is_wait {
+                true => progress.until("it answers", contact).await.unwrap(),
+                false => progress.despite_limit(contact).await.unwrap(),
+            }
+            assert!(attempts[1] - attempts[0] > Duration::from_secs(30));
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! Runs commands on a host with the system's `ssh`, so that the user's keys, agent, jump hosts and known hosts apply.
 
-use client::Error;
+use client::{Error, SharedSsh};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::os::unix::process::CommandExt;
@@ -15,16 +15,8 @@ pub(crate) const SOCKET: &str = "/run/starling.sock";
 const SSH_FAILED: i32 = 255;
 /// The characters of a host's output that a message quotes: a few sentences.
 const MAX_EXCERPT: usize = 300;
-/// The options of commands that ask no questions. A host that is silent for 10 s at the start, or for 60 s later, is given
-/// up. A shared connection would keep the groups that the user had before the installation.
-const UNATTENDED: [&str; 6] = [
-    "-T",
-    "-oBatchMode=yes",
-    "-oConnectTimeout=10",
-    "-oServerAliveInterval=20",
-    "-oControlPath=none",
-    "-oLogLevel=ERROR",
-];
+/// The further options of commands that ask no questions. A host that is silent for 10 s at the start is given up.
+const UNATTENDED: [&str; 3] = ["-T", "-oConnectTimeout=10", "-oLogLevel=ERROR"];
 
 /// An SSH login.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -53,8 +45,10 @@ pub(crate) enum Failure {
 
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Error {
-        let (Failure::Unreachable(why) | Failure::Ssh(why) | Failure::Command(why)) = failure;
-        Error::Failed(why)
+        match failure {
+            Failure::Unreachable(why) => Error::Unreachable(why),
+            Failure::Ssh(why) | Failure::Command(why) => Error::Failed(why),
+        }
     }
 }
 
@@ -88,6 +82,20 @@ impl Login {
             self.bracketed(),
             self.port_suffix()
         )
+    }
+
+    fn unattended(&self, options: &[&str]) -> Command {
+        let shared = SharedSsh::unattended_options();
+        let shared = Vec::from_iter(shared.iter().map(String::as_str));
+        self.ssh(&[options, &UNATTENDED, &shared].concat())
+    }
+
+    /// Ends the shared connection, so that the next one has the user's new groups.
+    pub(crate) async fn reconnect(&self) {
+        if self.user != "root" && SharedSsh::includes_unattended() {
+            // It fails if the connection has ended already.
+            let _ = finish(self.unattended(&["-Oexit"]), Stdio::null(), "").await;
+        }
     }
 
     fn ssh(&self, options: &[&str]) -> Command {
@@ -140,9 +148,15 @@ impl Login {
         self.script(&[], &self.as_root("sh -s"), script).await
     }
 
+    /// Reads the first `limit` bytes of a file as root.
+    pub(crate) async fn read(&self, path: &str, limit: usize) -> Result<Vec<u8>, Failure> {
+        let script = format!("head -c {limit} <{}", quote(path));
+        self.output(&[], &self.as_root("sh -s"), &script).await
+    }
+
     /// Runs a command without single quotes as root, with a file as its input.
     pub(crate) async fn send(&self, command: &str, input: File) -> Outcome {
-        let mut ssh = self.ssh(&UNATTENDED);
+        let mut ssh = self.unattended(&[]);
         ssh.arg(self.as_root(&format!("sh -c '{command}'")));
         finish(ssh, input.into(), "").await
     }
@@ -155,15 +169,32 @@ impl Login {
     /// The script is the shell's input, so it appears in no process's arguments, and the login shell does not parse it.
     /// The braces keep a script that arrives in part from running.
     async fn script(&self, options: &[&str], shell: &str, script: &str) -> Outcome {
-        let mut ssh = self.ssh(&[options, &UNATTENDED[..]].concat());
+        self.output(options, shell, script).await.map(lossy)
+    }
+
+    async fn output(
+        &self,
+        options: &[&str],
+        shell: &str,
+        script: &str,
+    ) -> Result<Vec<u8>, Failure> {
+        let mut ssh = self.unattended(options);
         ssh.arg(shell);
         let script = format!("{{\nPATH=$PATH:/usr/sbin:/sbin\n{script}\n}} </dev/null\n");
-        finish(ssh, Stdio::piped(), &script).await
+        output_of(ssh, Stdio::piped(), &script).await
     }
 }
 
-/// Runs ssh to its end. `text` is written to its input if that is a pipe.
+fn lossy(bytes: Vec<u8>) -> String {
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
 async fn finish(ssh: Command, input: Stdio, text: &str) -> Outcome {
+    output_of(ssh, input, text).await.map(lossy)
+}
+
+/// Runs ssh to its end. `text` is written to its input if that is a pipe.
+async fn output_of(ssh: Command, input: Stdio, text: &str) -> Result<Vec<u8>, Failure> {
     let cannot = |err| {
         Failure::Ssh(format!(
             "cannot run ssh, which is part of OpenSSH's client: {err}"
@@ -180,7 +211,7 @@ async fn finish(ssh: Command, input: Stdio, text: &str) -> Outcome {
     }
     let output = child.wait_with_output().await.map_err(cannot)?;
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        return Ok(output.stdout);
     }
     let said = String::from_utf8_lossy(&output.stderr)
         .trim()

@@ -1,19 +1,25 @@
 //! The hosts of `swarm create`: the steps of `machine create` for each, after all of them were checked.
 
-use crate::create::{accept, choose, start};
+mod checked;
+
+use crate::create::choose;
 use crate::daemon::{Daemon, await_health};
 use crate::driver::{Driver, is_word};
-use crate::install::{Binary, EngineOptions, Facts, PROBE};
-use crate::membership::SwarmFlags;
+use crate::install::{Binary, EngineOptions};
+use crate::membership::{SwarmFlags, listen_address};
 use crate::progress::{Patience, Progress, in_time};
-use crate::ssh::{Failure, Login};
+use crate::ssh::{Login, quote};
 use crate::store::{Machine, Store};
+use crate::survey::{self, Advertise};
 use crate::{Contexts, contexts, failed, open_store};
-use api_types::swarm::Node;
+use api_types::swarm::{Node, Swarm};
+use checked::Checked;
 use clap::Args;
 use client::{BoxedFuture, Client, Error, Result};
 use console::Console;
+use console::machines::HostFiles;
 use console::session::Session;
+use ipnet::Ipv4Net;
 use notation::address::host_and_port;
 use std::fs::File;
 use std::net::{IpAddr, Ipv6Addr};
@@ -28,6 +34,12 @@ pub struct HostArgs {
     /// A server with an SSH login, as [NAME=][USER@]ADDRESS[:PORT] (default: the names m1, m2, ..., and root)
     #[arg(value_name = "HOST", required = true, value_parser = Server::parse)]
     hosts: Vec<Server>,
+    /// Interface or subnet by which the hosts reach each other (default: the network that SSH reaches on the first host)
+    #[arg(long, value_name = "INTERFACE|CIDR", value_parser = Advertise::parse)]
+    advertise_addr: Option<Advertise>,
+    /// Address pools for the subnets of overlay networks (default 10.0.0.0/8)
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = survey::pool)]
+    default_addr_pool: Vec<Ipv4Net>,
     #[command(flatten)]
     engine: EngineOptions,
     #[command(flatten)]
@@ -45,6 +57,15 @@ pub struct HostArgs {
     storage_path: Option<PathBuf>,
     #[command(flatten)]
     patience: Patience,
+}
+
+/// What the other flags of `swarm create` mean for its hosts.
+#[derive(Debug, Clone, Copy)]
+pub struct Intent {
+    /// Whether a firewall that seems to drop forwarded packets is accepted.
+    pub accepts_firewall: bool,
+    /// Whether the swarm comes from a backup.
+    pub restores: bool,
 }
 
 /// A host as the user names it.
@@ -135,92 +156,6 @@ impl Server {
     }
 }
 
-/// A host that has passed its own checks.
-struct Checked {
-    machine: Machine,
-    facts: Facts,
-    /// The daemon that it has already.
-    daemon: Option<Daemon>,
-    /// Whether it has no Starling yet, or an installation of ours was interrupted. Any other host keeps its version and flags.
-    needs_install: bool,
-}
-
-impl Checked {
-    async fn new(
-        progress: &mut Progress<'_>,
-        mut machine: Machine,
-        is_known: bool,
-        args: &HostArgs,
-    ) -> Result<Checked> {
-        progress.step(&format!("Checking {}...", machine.driver.address()))?;
-        let facts = Facts(machine.login()?.run_first(PROBE).await.map_err(|failure| match failure {
-            Failure::Unreachable(why) => failed(why),
-            Failure::Ssh(why) | Failure::Command(why) => failed(format!(
-                "{why}\nFor this command, write the user as USER@ADDRESS, and give the key to 'ssh-add'."
-            )),
-        })?);
-        let is_unfinished = is_known && !machine.is_complete && machine.swarm.is_empty();
-        let needs_install = !facts.has("version") || is_unfinished;
-        let has_options = args.engine != EngineOptions::default();
-        let facts = if needs_install {
-            if has_options {
-                machine.engine = args.engine.clone();
-            }
-            accept(&args.binary, &mut machine, facts)?
-        } else {
-            facts.check()?;
-            if let Driver::Generic(login) = &mut machine.driver {
-                login.names_socket = facts.has("dockerd");
-            }
-            if has_options && machine.engine != args.engine {
-                progress.warn("it has Starling already, and keeps its --engine flags: 'starling machine create' changes them");
-            }
-            facts
-        };
-        let daemon = match facts.has("version") {
-            false => None,
-            true => match settled(progress, &machine).await {
-                Ok(daemon) => Some(daemon),
-                Err(_) if is_unfinished => None,
-                Err(err) => {
-                    return Err(failed(format!(
-                        "{err}\nIt has Starling, and may be in another swarm: get its daemon to work first."
-                    )));
-                }
-            },
-        };
-        Ok(Checked {
-            machine,
-            facts,
-            daemon,
-            needs_install,
-        })
-    }
-
-    /// Its daemon, if that is in a swarm.
-    fn member(&self) -> Option<&Daemon> {
-        self.daemon.as_ref().filter(|daemon| daemon.is_member())
-    }
-
-    fn refusal(&self, why: impl std::fmt::Display) -> Error {
-        failed(format!("{}: {why}", self.machine.driver.address()))
-    }
-}
-
-/// Connects to the daemon, which goes on joining after a command was interrupted.
-async fn settled(progress: &mut Progress<'_>, machine: &Machine) -> Result<Daemon> {
-    let is_joining = |daemon: &Daemon| daemon.info.swarm.local_node_state == "pending";
-    let mut daemon = Daemon::connect(machine).await?;
-    if is_joining(&daemon) {
-        let joined = async || match Daemon::connect(machine).await? {
-            daemon if is_joining(&daemon) => Err(failed("its swarm state is pending")),
-            daemon => Ok(daemon),
-        };
-        daemon = progress.until("it has joined its swarm", joined).await?;
-    }
-    daemon.check_state(&machine.name).map(|()| daemon)
-}
-
 /// The locks of the machines. A lock makes a directory, which goes again unless its machine was saved.
 struct Locks {
     store: Store,
@@ -241,8 +176,45 @@ impl Drop for Locks {
 /// Hosts that can become one swarm. The first one initializes it, or is a manager of it.
 pub struct SwarmPlan<'a> {
     args: &'a HostArgs,
+    intent: Intent,
     locks: Locks,
     hosts: Vec<Checked>,
+    /// The pools of a new swarm; empty for the default.
+    pools: Vec<Ipv4Net>,
+}
+
+/// The host on which a swarm is restored.
+pub struct FirstHost {
+    /// A client for its daemon.
+    pub client: Client,
+    /// The address that it advertises, unless its daemon chooses one.
+    pub advertise_addr: Option<String>,
+    /// The address on which it listens.
+    pub listen_addr: &'static str,
+}
+
+impl HostFiles for SwarmPlan<'_> {
+    fn list<'a>(&'a self, directory: &'a str, folder: &'a str) -> BoxedFuture<'a, Vec<String>> {
+        Box::pin(async move {
+            let (first, directory, folder) = (self.first()?, quote(directory), quote(folder));
+            let script = format!("cd {directory} && {{ [ ! -e {folder} ] || ls {folder}/; }}");
+            let listed = first.machine.login()?.run_as_root(&script).await;
+            let listed = listed.map_err(|why| first.refusal(Error::from(why)))?;
+            Ok(listed.lines().map(str::to_owned).collect())
+        })
+    }
+
+    fn read<'a>(&'a self, path: &'a str, limit: usize) -> BoxedFuture<'a, Vec<u8>> {
+        Box::pin(async move {
+            let first = self.first()?;
+            let read = first.machine.login()?.read(path, limit).await;
+            read.map_err(|why| first.refusal(Error::from(why)))
+        })
+    }
+}
+
+fn no_host() -> Error {
+    Error::usage("name at least one host")
 }
 
 impl<'a> SwarmPlan<'a> {
@@ -251,6 +223,7 @@ impl<'a> SwarmPlan<'a> {
         session: &'b mut Session,
         contexts: &'b dyn Contexts,
         args: &'a HostArgs,
+        intent: Intent,
     ) -> BoxedFuture<'b, SwarmPlan<'a>>
     where
         'a: 'b,
@@ -263,15 +236,48 @@ impl<'a> SwarmPlan<'a> {
             };
             let mut plan = SwarmPlan {
                 args,
+                intent,
                 locks,
                 hosts: Vec::new(),
+                pools: args.default_addr_pool.clone(),
             };
             for server in &args.hosts {
                 let added = plan.add(&mut session.console, contexts, server).await;
                 added.map_err(|err| failed(format!("{}: {err}", server.address)))?;
             }
             plan.ensure_one_swarm().await?;
+            plan.choose_pools(&mut session.console).await?;
             Ok(plan)
+        })
+    }
+
+    fn first(&self) -> Result<&Checked> {
+        self.hosts.first().ok_or_else(no_host)
+    }
+
+    /// Fails if the swarm has other pools than the flag. A new swarm without the flag gets one that the hosts do not route.
+    async fn choose_pools(&mut self, console: &mut Console) -> Result<()> {
+        let is_new = self.manager().is_none() && !self.intent.restores;
+        if self.pools.is_empty() {
+            let other = survey::other_pool(self.hosts.iter().map(|it| &it.facts));
+            if let Some(pool) = other.filter(|_| is_new) {
+                self.pools.push(pool);
+                console.line(format!(
+                    "The hosts have a route to all of the default pool, so overlays come from {pool}."
+                ))?;
+            }
+            return Ok(());
+        }
+        let wanted = Vec::from_iter(self.pools.iter().map(ToString::to_string));
+        let fits = match self.manager() {
+            Some(client) => {
+                let swarm: Swarm = in_time(client.get("/swarm", &[])).await?;
+                swarm.default_addr_pool == Some(wanted)
+            }
+            None => is_new,
+        };
+        fits.then_some(()).ok_or_else(|| {
+            failed("a swarm keeps the pools with which it was made: leave out --default-addr-pool, and give new networks a --subnet")
         })
     }
 
@@ -294,7 +300,8 @@ impl<'a> SwarmPlan<'a> {
         contexts.check(&name)?;
         held.push((name.clone(), store.lock(&name)?));
         let progress = &mut Progress::new(console, &name, self.args.patience);
-        let host = Checked::new(progress, machine, store.find(&name)?.is_some(), self.args).await?;
+        let mut host =
+            Checked::new(progress, machine, store.find(&name)?.is_some(), self.args).await?;
         let is_twin = |other: &&Checked| other.facts.get("instance") == host.facts.get("instance");
         if let Some(twin) = self.hosts.iter().find(is_twin) {
             let other = twin.machine.driver.address();
@@ -302,6 +309,7 @@ impl<'a> SwarmPlan<'a> {
                 "it is the same host as {other}: name each host once"
             )));
         }
+        host.survey(progress, self.args, self.intent, self.hosts.is_empty())?;
         self.hosts.push(host);
         Ok(())
     }
@@ -324,7 +332,12 @@ impl<'a> SwarmPlan<'a> {
                 ));
             }
             let gets_name = !host.facts.has("version") && !self.args.keep_hostname;
-            if gets_name && nodes.iter().any(|node| node.description.hostname == *name) {
+            // A restore removes the lost nodes at its end.
+            let is_namesake = |node: &Node| {
+                node.description.hostname == *name
+                    && !(self.intent.restores && node.status.state == "down")
+            };
+            if gets_name && nodes.iter().any(is_namesake) {
                 return Err(host.refusal(format!(
                     "the swarm has a node {name} already: name this host with NAME=ADDRESS"
                 )));
@@ -342,16 +355,41 @@ impl<'a> SwarmPlan<'a> {
         }
     }
 
-    /// The addresses at which SSH has reached the hosts.
+    /// The addresses at which SSH has reached the hosts, and those that they will advertise.
     pub fn addresses(&self) -> Vec<IpAddr> {
         let address = |host: &Checked| host.facts.get("address").parse().ok();
-        self.hosts.iter().filter_map(address).collect()
+        let advertised = self.hosts.iter().filter_map(|it| it.advertised);
+        (self.hosts.iter().filter_map(address).chain(advertised)).collect()
     }
 
     /// A client for the swarm, if that exists already.
     pub fn manager(&self) -> Option<&Client> {
         let first = self.hosts.first()?.member()?;
         first.is_manager().then_some(&first.client)
+    }
+
+    /// Installs the first host, and lets `found` make it the manager of a swarm, which the others then join.
+    pub fn found_with<'b>(
+        &'b mut self,
+        session: &'b mut Session,
+        found: impl AsyncFnOnce(&mut Session, FirstHost) -> Result<()> + 'b,
+    ) -> BoxedFuture<'b, ()> {
+        Box::pin(async move {
+            let host = self.hosts.first_mut().ok_or_else(no_host)?;
+            let name = host.machine.name.clone();
+            let progress = &mut Progress::new(&mut session.console, &name, self.args.patience);
+            let daemon = host.install(progress, &self.locks.store, self.args).await;
+            let daemon = daemon.map_err(|err| failed(format!("machine {name}: {err}")))?;
+            let address = host.advertised.map(|it| it.to_string());
+            let first = FirstHost {
+                client: daemon.client,
+                listen_addr: listen_address(address.as_deref().unwrap_or_default()),
+                advertise_addr: address,
+            };
+            found(session, first).await?;
+            host.daemon = Some(Daemon::connect(&host.machine).await?);
+            Ok(())
+        })
     }
 
     /// Installs and joins the hosts, and uses the first one's context. Returns a client for it, and a line if managers are missing.
@@ -369,12 +407,12 @@ impl<'a> SwarmPlan<'a> {
             for host in self.hosts {
                 let name = host.machine.name.clone();
                 let progress = &mut Progress::new(console, &name, self.args.patience);
-                let entered =
-                    enter(progress, store, contexts, self.args, host, first.as_ref()).await;
+                let (args, pools, joined) = (self.args, &self.pools, first.as_ref());
+                let entered = enter(progress, store, contexts, args, pools, host, joined).await;
                 let daemon = entered.map_err(|err| failed(format!("machine {name}: {err}")))?;
                 first.get_or_insert((name, daemon));
             }
-            let (name, daemon) = first.ok_or_else(|| Error::usage("name at least one host"))?;
+            let (name, daemon) = first.ok_or_else(no_host)?;
             choose(console, contexts, &name)?;
             let (nodes, mut missing) = (daemon.nodes().await?, None);
             if managers(&nodes) < MANAGERS {
@@ -401,37 +439,19 @@ async fn enter(
     store: &Store,
     contexts: &dyn Contexts,
     args: &HostArgs,
-    host: Checked,
+    pools: &[Ipv4Net],
+    mut host: Checked,
     first: Option<&(String, Daemon)>,
 ) -> Result<Daemon> {
-    let was_member = host.member().is_some();
+    let daemon = host.install(progress, store, args).await?;
     let Checked {
-        mut machine, facts, ..
+        mut machine,
+        facts,
+        advertised,
+        ..
     } = host;
-    let daemon = if host.needs_install && !was_member {
-        // The record tells a repetition that the installation is ours to finish.
-        machine.is_complete = false;
-        machine.swarm.clear();
-        machine.save()?;
-        start(
-            progress,
-            store,
-            &machine,
-            &facts,
-            &args.binary,
-            args.keep_hostname,
-        )
-        .await?
-    } else {
-        Daemon::connect(&machine).await?
-    };
-    if daemon.is_member() && !was_member {
-        return Err(failed(
-            "its daemon has turned out to be in a swarm, which the next run checks",
-        ));
-    }
     let flags = match first {
-        None => SwarmFlags::first(),
+        None => SwarmFlags::first(advertised, pools),
         Some((name, manager)) => {
             let nodes = in_time(manager.nodes()).await?;
             let node = nodes
@@ -442,7 +462,7 @@ async fn enter(
                 None if managers(&nodes) < MANAGERS => "manager",
                 None => "worker",
             };
-            SwarmFlags::joining(name, role)
+            SwarmFlags::joining(name, role, advertised)
         }
     };
     let sponsor = flags.sponsor(store, false).await?;

@@ -32,7 +32,7 @@ pub struct Chosen {
 
 impl BackupFile {
     /// Picks the backups out of a list of names and sizes, and sorts them oldest first. `folder` is empty or ends with a slash.
-    pub(crate) fn among(
+    pub fn among(
         files: impl IntoIterator<Item = (String, u64)>,
         folder: &str,
         ending: &str,

@@ -169,7 +169,7 @@ impl Move<'_> {
         let (checkout, image) = (checkout.display(), image.display());
         self.reader.sh(&format!(
             "echo REGISTRY={REGISTRY} >.env; echo PORT=8000 >app.conf; chmod 600 app.conf
-            mkdir backups; echo the-passphrase-of-the-shop >passphrase; starling backup set $PWD/backups --passphrase-file passphrase"
+            mkdir backups; echo the-passphrase-of-the-shop | starling backup set $PWD/backups --passphrase-file -"
         ))?;
         let _own = registry_with_db(self.old)?;
         self.docker(&format!(

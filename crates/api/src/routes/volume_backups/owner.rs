@@ -38,7 +38,7 @@ pub(super) async fn of(api: &Api, volume: &str) -> Result<Owner, ApiError> {
 pub(super) async fn refuse_foreign(api: &Api, destination: &Destination) -> Result<(), ApiError> {
     let refuse = |whose: String| {
         let text = format!(
-            "{} has the backups of {whose}: choose another destination, or use --force if that swarm is gone or is to share it",
+            "{} has the backups of {whose}: choose another destination, or use --force to share it. If that swarm is lost, 'starling swarm create --restore' brings it back onto hosts that are in no swarm",
             destination.location.destination
         );
         Err(ApiError::new(StatusCode::CONFLICT, text))

@@ -8,10 +8,14 @@ use console::session::Session;
 use console::table::{align, capitalized};
 use console::template::{Missing, Template, unescape};
 use serde_json::Value;
+use std::time::Duration;
 
 const PATH: &str = "/swarm/doctor";
 /// The notes in the text. Each unprotected volume has one, and they must not push the findings off the screen.
 const MAX_NOTES: usize = 5;
+/// How often a new swarm with findings is examined again, and the pause before that. Its last host may still be setting up.
+const RECHECKS: usize = 2;
+const RECHECK_PAUSE: Duration = Duration::from_secs(2);
 
 /// Flags of `swarm doctor`.
 #[derive(Debug, Clone, Default, Args)]
@@ -48,6 +52,32 @@ pub(super) async fn run(session: &mut Session, args: &DoctorArgs) -> Result<()> 
         true => Ok(()),
         false => Err(Error::Silent),
     }
+}
+
+/// Examines a swarm that has just been set up. Fails with the findings if one breaks services, and otherwise prints them.
+/// Returns whether there are none.
+pub(super) async fn check_new(session: &mut Session) -> Result<bool> {
+    session.console.line("Checking the swarm...")?;
+    let is_broken = |it: &Diagnosis| it.findings.iter().any(|it| it.severity == "error");
+    let mut diagnosis: Diagnosis = session.client.get(PATH, &[]).await?;
+    for _ in 0..RECHECKS {
+        if diagnosis.findings.is_empty() {
+            break;
+        }
+        tokio::time::sleep(RECHECK_PAUSE).await;
+        diagnosis = session.client.get(PATH, &[]).await?;
+    }
+    if is_broken(&diagnosis) {
+        let text = text(&diagnosis);
+        return Err(Error::Failed(format!(
+            "the swarm does not work yet:\n{}",
+            text.trim_end()
+        )));
+    }
+    if !diagnosis.findings.is_empty() || !diagnosis.not_checked.is_empty() {
+        session.console.text(&text(&diagnosis))?;
+    }
+    Ok(diagnosis.findings.is_empty())
 }
 
 /// Renders the findings as a table, or as one line if there are none, and then other problems and notes.

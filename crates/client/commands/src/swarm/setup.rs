@@ -1,6 +1,10 @@
 //! The settings that `swarm create` gives a swarm: those of `address add`, `swarm update` and `backup set`. It only adds
 //! settings, so that an old command line cannot undo a later change.
 
+mod earlier;
+mod passphrase;
+mod restore;
+
 use super::backup::s3::{self, S3Flags};
 use super::routing::RoutingFlags;
 use super::schedule;
@@ -14,10 +18,12 @@ use api_types::volume_backup::{Overview, Target};
 use backup::DestinationClient;
 use clap::Args;
 use client::{BoxedFuture, Client, Error, Result};
+use console::machines::HostFiles;
 use console::session::Session;
 use console::wait::POLL;
 use ipnet::IpNet;
 use notation::units::parse_positive_duration;
+pub use restore::Restore;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -36,9 +42,9 @@ pub struct SetupFlags {
     #[command(flatten)]
     routing: RoutingFlags,
     /// Destination of backups: s3://BUCKET/FOLDER, or an absolute directory that exists on every host
-    #[arg(long, value_name = "DESTINATION", requires = "passphrase_file")]
+    #[arg(long, value_name = "DESTINATION")]
     backup: Option<String>,
-    /// Encrypt the backups with the passphrase in this file, or on STDIN
+    /// Encrypt the backups with the passphrase in this file, or on STDIN (default on a terminal: generate one)
     #[arg(long, value_name = "FILE|-", requires = "backup")]
     passphrase_file: Option<PathBuf>,
     #[command(flatten)]
@@ -49,12 +55,18 @@ pub struct SetupFlags {
     /// Accept a destination that has the backups of another swarm
     #[arg(long, requires = "backup")]
     force: bool,
+    /// Restore the swarm whose backups the destination has, after the loss of all its hosts
+    #[arg(long, requires = "backup", conflicts_with = "force")]
+    pub restore: bool,
 }
 
 /// The flags, with the content of their files.
 pub struct Setup<'a> {
     flags: &'a SetupFlags,
+    /// Its passphrase is empty if no flag has given one, until [`Setup::prepare_backups`].
     target: Option<Target>,
+    /// The file of a passphrase that this command has generated, now or earlier.
+    generated: Option<PathBuf>,
 }
 
 /// The settings that a swarm has.
@@ -92,7 +104,7 @@ impl Current {
             ),
             (
                 has_backups,
-                "No backups: add --backup s3://BUCKET/FOLDER --s3-endpoint URL --passphrase-file FILE",
+                "No backups: add --backup s3://BUCKET/FOLDER --s3-endpoint URL",
             ),
         ];
         let missing = parts.into_iter().filter(|(exists, _)| !exists);
@@ -157,16 +169,18 @@ impl SetupFlags {
                 "--address {address} cannot float: name a free address of the hosts' link"
             )));
         }
-        let target = match (&self.backup, &self.passphrase_file, self.s3.read()?) {
-            (Some(destination), Some(file), s3) => {
+        let target = match (&self.backup, self.s3.read_to_store()?) {
+            (Some(destination), s3) => {
                 DestinationClient::new(destination, s3.as_ref().map(s3::settings))
                     .map_err(|why| Error::usage(format!("--backup: {why}")))?;
-                let passphrase = read_passphrase(file)?;
-                if passphrase.chars().count() < MIN_PASSPHRASE_CHARS {
+                let given = self.passphrase_file.as_deref().map(read_passphrase);
+                let given = given.transpose()?;
+                if (given.iter()).any(|it| it.chars().count() < MIN_PASSPHRASE_CHARS) {
                     return Err(Error::usage(format!(
                         "the passphrase protects all secrets of the swarm, so it needs at least {MIN_PASSPHRASE_CHARS} characters: make one with 'openssl rand -base64 24'"
                     )));
                 }
+                let passphrase = given.unwrap_or_default();
                 Some(Target {
                     destination: destination.clone(),
                     s3,
@@ -174,7 +188,7 @@ impl SetupFlags {
                     paused: false,
                 })
             }
-            (_, _, Some(_)) => {
+            (None, Some(_)) => {
                 return Err(Error::usage(
                     "--s3-endpoint needs --backup s3://BUCKET/FOLDER",
                 ));
@@ -184,6 +198,7 @@ impl SetupFlags {
         Ok(Setup {
             flags: self,
             target,
+            generated: None,
         })
     }
 }
@@ -206,6 +221,56 @@ impl Setup<'_> {
                 None => Ok(()),
             }
         })
+    }
+
+    /// Looks for an earlier swarm's backups, and settles the passphrase. Returns the swarm of `--restore`. This is the last
+    /// check, because it may generate a passphrase. With `accepts_unread`, a destination that cannot be read is left to the hosts.
+    pub fn prepare_backups<'a>(
+        &'a mut self,
+        session: &'a mut Session,
+        first_host: &'a dyn HostFiles,
+        manager: Option<&'a Client>,
+        accepts_unread: bool,
+    ) -> BoxedFuture<'a, Option<Restore>> {
+        Box::pin(async move {
+            let (flags, Some(target)) = (self.flags, &mut self.target) else {
+                return Ok(None);
+            };
+            let current = match manager {
+                Some(client) => Some(Current::read(client).await?),
+                None => None,
+            };
+            if !flags.restore && current.as_ref().is_some_and(|it| it.status.uses_target) {
+                return Ok(None);
+            }
+            let states = match earlier::states(target, first_host).await {
+                Ok(states) => states,
+                Err(_) if accepts_unread && !flags.restore => Vec::new(),
+                Err(why) => return Err(earlier::unread(target, &why, flags.restore)),
+            };
+            let own = current.as_ref().map(|it| it.swarm.id.as_str());
+            if !flags.restore && !flags.force {
+                earlier::refuse_foreign(target, &states, own)?;
+            }
+            if target.passphrase.0.is_empty() {
+                let must_exist = flags.restore || !states.is_empty();
+                let (text, file) = passphrase::obtain(session, &place(target), must_exist).await?;
+                (target.passphrase, self.generated) = (text.into(), file);
+            }
+            if !flags.restore {
+                return Ok(None);
+            }
+            let restore = Restore::open(session, target, &states, first_host).await?;
+            if let Some((client, own)) = manager.zip(own) {
+                restore.ensure_continues(client, own).await?;
+            }
+            Ok(Some(restore))
+        })
+    }
+
+    /// Runs the doctor's checks, and fails with their cures. Returns whether they have found nothing.
+    pub fn verify<'a>(&'a self, session: &'a mut Session) -> BoxedFuture<'a, bool> {
+        Box::pin(super::doctor::check_new(session))
     }
 
     fn ensure_only_adds(&self, current: &Current) -> Result<()> {
@@ -292,7 +357,8 @@ impl Setup<'_> {
                 every: self.flags.every.map_or_else(default, Ok)?,
             };
             let query = self.flags.force.then_some(("force", "1"));
-            return set_up(session, &backups, query.as_slice()).await;
+            set_up(session, &backups, query.as_slice()).await?;
+            return (self.generated.iter()).try_for_each(|file| passphrase::remind(session, file));
         }
         session.console.line(format!(
             "Backups go to {} already, and keep their earlier passphrase and keys.",

@@ -12,7 +12,8 @@ use crate::schema::Field;
 use crate::yaml::Node;
 use crate::{Error, Texts, Warning, dotenv};
 
-const NAMES: [&str; 4] = [
+/// The names under which a directory's Compose file is found, in the order of preference.
+pub const FILE_NAMES: [&str; 4] = [
     "compose.yaml",
     "compose.yml",
     "docker-compose.yml",
@@ -213,7 +214,7 @@ impl Loader<'_> {
     fn search(&mut self, start: &str) -> Result<Vec<String>, Error> {
         let mut directory = start.to_owned();
         loop {
-            if let Some(file) = self.first_of(&directory, NAMES) {
+            if let Some(file) = self.first_of(&directory, FILE_NAMES) {
                 // The override file usually holds settings for the user's own machine.
                 let more = self.first_of(&directory, OVERRIDES);
                 if let Some(about) = more.clone().filter(|_| self.options.is_stack) {

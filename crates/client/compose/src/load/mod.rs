@@ -19,6 +19,8 @@ mod typed;
 
 pub(crate) use short::range as port_range;
 
+pub use find::FILE_NAMES;
+
 use crate::yaml::{Node, Value};
 use crate::{Document, Error, Files, Options, Project, Warning};
 

@@ -60,6 +60,7 @@ pub(crate) async fn install(
         ("needrestart_text", NEEDRESTART),
     ];
     let said = Facts(login.run_as_root(&script(&variables)).await?);
+    login.reconnect().await;
     if !facts.has("systemd") {
         let docker = if facts.has("dockerd") {
             ""

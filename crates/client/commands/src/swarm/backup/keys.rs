@@ -169,18 +169,7 @@ impl OpenFlags {
         }
         let passphrase =
             passphrase(session, self.passphrase_file.as_deref(), "Passphrase: ").await?;
-        let name = path.display().to_string();
-        let archive = isolation::plain::blocking::<_, Error>(move || {
-            // If the passphrase fails, it is tried again without the white space around it. `backup set` refuses such white
-            // space, so an editor has probably added it. Only the API accepts it in a passphrase.
-            let trimmed = passphrase.trim();
-            Ok(match backup::open_state(&name, &file, &passphrase) {
-                Err(_) if trimmed != passphrase => backup::open_state(&name, &file, trimmed),
-                opened => opened,
-            })
-        })
-        .await?;
-        archive.map_err(|why| unusable(path, why))
+        open_state(path, file, passphrase).await
     }
 
     async fn decrypt_age(
@@ -209,4 +198,24 @@ impl OpenFlags {
             isolation::plain::blocking::<_, Error>(move || Ok(key.decrypt(&file))).await?;
         archive.map_err(|why| unusable(path, why))
     }
+}
+
+/// Decrypts the state that was read from `path`, and returns its archive.
+pub(in crate::swarm) async fn open_state(
+    path: &Path,
+    file: Vec<u8>,
+    passphrase: String,
+) -> Result<Vec<u8>> {
+    let name = path.display().to_string();
+    let archive = isolation::plain::blocking::<_, Error>(move || {
+        // If the passphrase fails, it is tried again without the white space around it. `backup set` refuses such white
+        // space, so an editor has probably added it. Only the API accepts it in a passphrase.
+        let trimmed = passphrase.trim();
+        Ok(match backup::open_state(&name, &file, &passphrase) {
+            Err(_) if trimmed != passphrase => backup::open_state(&name, &file, trimmed),
+            opened => opened,
+        })
+    })
+    .await?;
+    archive.map_err(|why| unusable(path, why))
 }

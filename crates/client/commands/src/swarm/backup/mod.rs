@@ -2,11 +2,11 @@
 
 mod credentials;
 mod fetch;
-mod keys;
+pub(super) mod keys;
 pub(super) mod restore;
 pub(super) mod s3;
 pub(crate) mod schedule;
-mod volumes;
+pub(super) mod volumes;
 
 use backup::{Archive, Header};
 use clap::{ArgGroup, Args, Subcommand};
@@ -167,7 +167,7 @@ fn unless_older(error: Error) -> Error {
     }
 }
 
-fn describe(header: &Header) -> String {
+pub(super) fn describe(header: &Header) -> String {
     let stale = match header.stale {
         true => " (stale: it may lack the latest changes)",
         false => "",

@@ -6,7 +6,7 @@ use crate::swarm::{DEFAULT_LISTEN_ADDRESS, availability, listen_address, unless_
 use api_types::backup::{RestoreStatus, Restored, SavedVolume};
 use api_types::volume_backup::Target;
 use clap::Args;
-use client::{Error, Result};
+use client::{Client, Error, Result};
 use console::past::Past;
 use console::session::Session;
 use notation::units::parse_positive_duration;
@@ -21,8 +21,11 @@ Their tasks are replaced now, and run twice if those hosts are up. A worker stil
 Run 'starling info' on each: after a rotation of the CA, it must leave and join again.
 Remove those that are lost with 'starling node rm --force NODE'.";
 
+const ALONE: &str = "This is the swarm's only host. To add others and remove the lost nodes, run 'starling swarm create --restore' with this host first.";
+
 pub(in crate::swarm) const HELP: &str = "\
 Run this on a host that is not in a swarm. It becomes the only manager.
+If all servers are lost, 'starling swarm create --restore' installs new ones and restores the swarm onto them.
 
 By default the swarm is recovered after the loss of all managers: workers reconnect, and their containers keep running.
 With --clone, a separate swarm is made that has the same services and secrets, and never gets the original's workers.
@@ -34,14 +37,16 @@ command continues it. The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS
 --s3-credentials-file.
 
 Examples:
-  starling swarm restore /mnt/backups --passphrase-file pass.txt --dry-run
-  starling swarm restore /mnt/backups --passphrase-file pass.txt
-  starling swarm restore /mnt/backups --passphrase-file pass.txt --clone --at 2h
-  starling swarm restore s3://backups/shop --passphrase-file pass.txt \\
+  starling swarm restore /mnt/backups --passphrase-file ~/.keys/pass.txt \\
+      --dry-run
+  starling swarm restore /mnt/backups --passphrase-file ~/.keys/pass.txt
+  starling swarm restore /mnt/backups --passphrase-file ~/.keys/pass.txt \\
+      --clone --at 2h
+  starling swarm restore s3://backups/shop --passphrase-file ~/.keys/pass.txt \\
       --hosts-lost --s3-endpoint https://s3.example.com";
 
 /// Flags of `swarm restore`.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub struct RestoreArgs {
     #[command(flatten)]
     open: OpenFlags,
@@ -81,6 +86,21 @@ pub struct RestoreArgs {
 }
 
 impl RestoreArgs {
+    /// The flags of a restore after the loss of all hosts.
+    pub(in crate::swarm) fn of_lost_hosts(
+        listen_addr: &str,
+        advertise_addr: Option<String>,
+        dry_run: bool,
+    ) -> RestoreArgs {
+        RestoreArgs {
+            hosts_lost: true,
+            listen_addr: listen_addr.into(),
+            advertise_addr,
+            dry_run,
+            ..RestoreArgs::default()
+        }
+    }
+
     /// `--at` as a Unix time. The names of states have whole seconds, so the backups of volumes are chosen by whole seconds too.
     fn until(&self) -> Option<i64> {
         self.at.as_ref().map(|it| it.time.unix_seconds())
@@ -101,7 +121,7 @@ pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> 
         let text = "Listing the backups of volumes, and loading the pinned images";
         session.console.line_err(text);
     }
-    let restored = unless_interrupted(send(session, args, archive, target), doing).await?;
+    let restored = unless_interrupted(send(&session.client, args, archive, target), doing).await?;
     let Restored {
         node_id,
         cluster_id,
@@ -143,7 +163,11 @@ pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> 
     }
     volumes::show(session, &restored, args.clone)?;
     if with_data && !args.dry_run {
-        return volumes::restore(session, &restored).await;
+        volumes::restore(session, &restored).await?;
+        if args.hosts_lost && !restored.continued {
+            session.console.line_err(ALONE);
+        }
+        return Ok(());
     }
     for obstacle in volumes::obstacles(&restored).iter().filter(|_| with_data) {
         session
@@ -171,8 +195,8 @@ pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> 
     session.console.line(done)
 }
 
-async fn send(
-    session: &Session,
+pub(in crate::swarm) async fn send(
+    client: &Client,
     args: &RestoreArgs,
     mut archive: Vec<u8>,
     target: Option<Target>,
@@ -200,9 +224,7 @@ async fn send(
     let query = query.iter();
     let query = query.filter_map(|(key, value)| Some((*key, value.as_deref()?)));
     let query: Vec<_> = query.collect();
-    let sent = session
-        .client
-        .upload(PATH, &query, std::io::Cursor::new(archive));
+    let sent = client.upload(PATH, &query, std::io::Cursor::new(archive));
     let (mut answer, mut bytes) = (sent.await.map_err(unless_older)?, Vec::new());
     while let Some(chunk) = answer.next().await? {
         bytes.extend_from_slice(&chunk);

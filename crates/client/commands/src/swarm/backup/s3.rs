@@ -30,6 +30,14 @@ pub(crate) struct S3Flags {
 }
 
 impl S3Flags {
+    /// Like [`S3Flags::read`], for credentials that stay in use. Their file must be outside of any project.
+    pub(crate) fn read_to_store(&self) -> Result<Option<S3>> {
+        if let Some(file) = &self.s3_credentials_file {
+            crate::key_files::ensure_outside("--s3-credentials-file", file)?;
+        }
+        self.read()
+    }
+
     /// The server and its credentials; `None` without `--s3-endpoint`.
     pub(crate) fn read(&self) -> Result<Option<S3>> {
         let Some(endpoint) = &self.s3_endpoint else {

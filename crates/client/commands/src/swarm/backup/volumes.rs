@@ -17,7 +17,11 @@ The clone's services start with empty volumes, and without pinned images. To res
 To fill one volume later, stop its services and run 'starling volume backup restore --force VOLUME'.";
 
 /// Prints the volumes and their backups, and how to restore them unless the command does.
-pub(super) fn show(session: &mut Session, restored: &Restored, clone: bool) -> Result<()> {
+pub(in crate::swarm) fn show(
+    session: &mut Session,
+    restored: &Restored,
+    clone: bool,
+) -> Result<()> {
     if !restored.volumes.is_empty() && (restored.has_target || restored.hosts_lost) {
         let row = |saved: &SavedVolume| {
             let backup = match saved.backed_up_at {
@@ -94,7 +98,7 @@ pub(super) fn obstacles(restored: &Restored) -> Vec<String> {
 }
 
 /// Restores each volume that can be. Fails if a service is left that cannot run.
-pub(super) async fn restore(session: &mut Session, restored: &Restored) -> Result<()> {
+pub(in crate::swarm) async fn restore(session: &mut Session, restored: &Restored) -> Result<()> {
     let mut left = obstacles(restored);
     let all = async {
         for saved in restored.volumes.iter().filter(|it| obstacle(it).is_none()) {

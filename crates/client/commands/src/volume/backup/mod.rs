@@ -33,7 +33,7 @@ Run this on a manager, or on a host without a swarm. Each volume has a restic
 repository in the destination. The label starling.backup schedules backups.
 
 Examples:
-  starling backup set /mnt/backups --passphrase-file pass.txt
+  starling backup set /mnt/backups --passphrase-file ~/.keys/pass.txt
   starling service update --label-add starling.backup=every=1h,keep-last=24 db
   starling volume backup restore data --as data-copy";
 

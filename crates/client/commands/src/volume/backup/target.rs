@@ -18,7 +18,7 @@ The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
 
 Example:
   starling volume backup target set s3://backups/volumes \\
-      --passphrase-file pass.txt --s3-endpoint https://s3.example.com";
+      --passphrase-file ~/.keys/pass.txt --s3-endpoint https://s3.example.com";
 
 /// The subcommands for the destination.
 #[derive(Debug, Clone, Subcommand)]
@@ -63,7 +63,7 @@ impl SetArgs {
     pub(crate) fn read(&self) -> Result<(Target, Vec<(&'static str, &'static str)>)> {
         let target = Target {
             destination: self.destination.clone(),
-            s3: self.s3.read()?,
+            s3: self.s3.read_to_store()?,
             passphrase: read_passphrase(&self.passphrase_file)?.into(),
             paused: false,
         };
@@ -123,8 +123,9 @@ fn no_destination() -> Error {
     Error::Failed(NO_DESTINATION.into())
 }
 
-/// Reads a passphrase from a file, or from stdin if that is `-`.
+/// Reads a passphrase from a file outside of any project, or from stdin if that is `-`.
 pub(crate) fn read_passphrase(file: &Path) -> Result<String> {
+    crate::key_files::ensure_outside("--passphrase-file", file)?;
     let (mut bytes, limit) = (Vec::new(), MAX_PASSPHRASE_BYTES as u64 + 1);
     let (name, read) = if file != Path::new("-") {
         let read = std::fs::File::open(file).and_then(|it| it.take(limit).read_to_end(&mut bytes));
