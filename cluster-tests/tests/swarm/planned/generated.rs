@@ -162,10 +162,10 @@ impl Service {
         (cluster, client): (&Cluster, &Inside),
         work: impl FnOnce(SocketAddr) -> Result<T> + Send,
     ) -> Result<T> {
-        let door = cluster.host("w2").address().into();
+        let entry = cluster.host("w2").address().into();
         match self.way {
-            Way::Route => cluster.in_outside_network(|| work(SocketAddr::new(door, 80))),
-            Way::Port => cluster.in_outside_network(|| work(SocketAddr::new(door, 8080))),
+            Way::Route => cluster.in_outside_network(|| work(SocketAddr::new(entry, 80))),
+            Way::Port => cluster.in_outside_network(|| work(SocketAddr::new(entry, 8080))),
             Way::VirtualIp => {
                 let address = client.look_up(&self.name())?.pop_first();
                 let address = SocketAddr::new(address.context("no virtual IP")?, 8000);
