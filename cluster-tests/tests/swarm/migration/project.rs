@@ -39,6 +39,7 @@ services:
     stop_signal: SIGKILL
     depends_on: [db]
     volumes: ["uploads:/uploads", "./app:/app", "./app/static:/static:ro", "../shared:/shared", "./app.conf:/app.conf"]
+  nightly: {image: shop-web, profiles: [jobs]}
 volumes: {uploads: {}}
 "#;
 
@@ -253,7 +254,7 @@ impl Shop {
             docker import -c 'VOLUME /app/cache' -c 'LABEL com.docker.compose.project=shop' rootfs.tar shop-web
             cd shop; docker-compose up -d --no-build
             docker exec shop-web-1 sh -ec 'echo kept >/app/cache/session; cd /uploads; echo photo >first; ln first hard; ln -s first soft
-                chown 33:44 . first; chmod 2770 .; chmod 640 first; head -c 2000000 /dev/zero >/forgotten'
+                chown 33:44 . first; chmod 2770 .; chmod 640 first; echo >/tmp/scratch; echo 1 >/forgotten.sqlite3'
             touch -d '1 second' app.conf",
         )?;
         attribute(
@@ -262,7 +263,7 @@ impl Shop {
             "security.capability",
             Some(CAPABILITY),
         )?;
-        // The registry that the manager reaches has a later image under the tag.
+        // The registry that the manager reaches has another image under the tag, and lacks this one.
         sh(
             self.m1(),
             &format!(
@@ -297,17 +298,13 @@ impl Shop {
 
     fn check(&self, reader: &Reader) -> Result<()> {
         let before = self.docker_state()?;
-        let printed = reader.sh("starling migrate --from ssh://old --check shop")?;
+        let printed = reader.sh("! starling migrate --from ssh://old --check shop")?;
         has_all(
             &printed,
             &[
-                "volume shop_dir.app on m1: would be copied from /srv/shop/app",
-                "volume shop_dir.shared..",
-                "its tag now means another image",
-                "postgres:latest@sha256:",
                 "file /srv/shop/app.conf: it has changed",
-                "service web: 2MB that it has written outside of its mounts",
-                "--restart unless-stopped shop-db-1\n",
+                "would stay behind: the database /forgotten.sqlite3. ",
+                "service nightly: it is left out, unless the deploy gets --profile jobs",
             ],
         )?;
         let fetch = printed.lines().find_map(|it| it.split_once("run there: "));
@@ -323,7 +320,25 @@ impl Shop {
         let api = self.m1().api();
         ensure!(api.get("/images/json")? == json!([]) && api.get("/configs")? == json!([]));
         ensure!(api.get("/volumes")?["Volumes"] == json!([]));
-        Ok(())
+        self.migrate("shop", 1, &["--accept web:files", "nothing was changed"])?;
+        let bind = self.old().dir().join("shop/app.conf");
+        let accepted = format!(
+            "--check --accept web:files --accept {} shop",
+            bind.display()
+        );
+        let phrases = [
+            "volume shop_dir.app on m1: would be copied from",
+            "volume shop_dir.shared..",
+            "postgres:latest: would be copied",
+        ];
+        self.migrate(&accepted, 0, &phrases)?;
+        let save = printed.split('`').nth(1).context("no command")?;
+        self.docker(&format!(
+            "cd shop; docker stop shop-web-1; (cd app; {save}); touch -d '1 day ago' app.conf
+            docker-compose up -d --no-build --no-deps --force-recreate web
+            docker exec shop-web-1 grep 1 /app/forgotten.sqlite3"
+        ))
+        .map(drop)
     }
 
     fn refuse(&self) -> Result<()> {
@@ -405,6 +420,9 @@ impl Shop {
         ensure!(!again.contains(": copied"), "{again}");
         let containers = self.docker("docker ps -a --format '{{.Names}}' | sort")?;
         ensure!(containers == "shop-db-1\nshop-web-1", "{containers}");
+        let policy =
+            self.docker("docker inspect -f {{.HostConfig.RestartPolicy.Name}} shop-db-1")?;
+        ensure!(policy == "unless-stopped", "{policy}");
         Ok(())
     }
 
@@ -442,10 +460,7 @@ impl Shop {
     fn deploy(&self, reader: &Reader) -> Result<()> {
         fs::write(reader.dir().join("compose.yaml"), SHOP)?;
         reader.sh("cp checkout/.env checkout/app.conf .")?;
-        let check = "starling migrate --from ssh://old --check shop";
-        let refused = reader.sh(&format!("! {check}"))?;
-        has_all(&refused, &["service db: it would get a newer"])?;
-        let check = reader.sh(&format!("{check} --accept db:image"))?;
+        let check = reader.sh("starling migrate --from ssh://old --check shop")?;
         has_all(&check, &["deploy: rehearsed"])?;
         reader.sh("starling stack deploy --protect --detach=false shop")?;
         has_all(
@@ -453,9 +468,10 @@ impl Shop {
             &["4000|"],
         )?;
         let name = self.docker("docker inspect -f '{{.Config.Hostname}}' shop-db-1")?;
+        // Only the registry's image has a version.
         let now = sh(
             self.m1(),
-            "starling service exec shop_db sh -c 'echo $HOSTNAME'",
+            "starling service exec shop_db sh -c 'echo $HOSTNAME$VERSION'",
         )?;
         ensure!(name.trim() == now.trim(), "{name} is now {now}");
         let read = "starling service exec shop_web cat /uploads/second /app/cache/session";
@@ -534,6 +550,13 @@ END
     let named = "data/volumes/blog_named/_data";
     let file = format!("{named}/file");
     attribute(w2, &file, "user.note", Some("abcd"))?;
+    let line = format!("--from {} blog", w2.docker_host());
+    sh(
+        w2,
+        r"starling exec blog-app-1 sh -c 'printf SQLite\ format\ 3\\0 >/tmp/state; truncate -s 9M /tmp/state; mkdir /empty'",
+    )?;
+    migrate(&cluster, &line, 1, &["behind: the database /tmp/state. "])?;
+    sh(w2, "starling exec blog-app-1 sh -c 'echo text >/tmp/state'")?;
     // In place of SSH: the host has no Docker, and its client reaches Starling.
     let (starling, socket) = (m1.binary()?.display(), w2.docker_host());
     let printed = sh(
@@ -548,7 +571,6 @@ END
         ),
     )?;
     has_all(&printed, &["starling start blog-app-1"])?;
-    let line = format!("--from {socket} blog");
     ensure_equal((m1, "data/volumes/blog_dir.*far*/_data"), (w2, "far"))?;
     ensure_equal((m1, named), (w2, named))?;
     ensure_equal((m1, "data/volumes/blog_dir.data/_data"), (w2, "blog/data"))?;
