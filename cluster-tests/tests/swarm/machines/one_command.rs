@@ -342,13 +342,13 @@ impl Reader<'_> {
         self.refuses("", "", "add --restore")?;
         self.is_bare("m1")?;
         for (host, number) in self.operator.0.managers().zip(1..) {
-            on(host, &format!("ip address add 10.0.1.{number}/24 dev eth0"))?;
+            on(host, &format!("ip address add 10.9.1.{number}/24 dev eth0"))?;
         }
-        let command = format!("{} --advertise-addr 10.0.1.0/24", example.command);
+        let command = format!("{} --advertise-addr 10.9.1.0/24", example.command);
         example.check(&self.types(0, &command, &[])?, Placement::Any)?;
         let nodes = "echo nodes $(starling node inspect $(starling node ls -q) \
                      --format '{{.Description.Hostname}} {{.ManagerStatus.Addr}}' | sort)";
-        let all = "nodes m1 10.0.1.1:2377 m2 10.0.1.2:2377 m3 10.0.1.3:2377\n";
+        let all = "nodes m1 10.9.1.1:2377 m2 10.9.1.2:2377 m3 10.9.1.3:2377\n";
         self.types(0, nodes, &[all])?;
         let read = "starling service exec shop_db cat /data/rows";
         self.operator.soon(read, &["sold"])?;
