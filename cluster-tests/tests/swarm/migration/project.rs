@@ -332,7 +332,8 @@ impl Shop {
             "postgres:latest: would be copied",
         ];
         self.migrate(&accepted, 0, &phrases)?;
-        let save = printed.split('`').nth(1).context("no command")?;
+        let save = printed.split('`').find(|it| it.contains(" cp -a "));
+        let save = save.context("no command")?;
         self.docker(&format!(
             "cd shop; docker stop shop-web-1; (cd app; {save}); touch -d '1 day ago' app.conf
             docker-compose up -d --no-build --no-deps --force-recreate web

@@ -4,6 +4,7 @@
 //! old task leaves, whatever the order of messages. Hosts limit the wait themselves ([`model::network::LONGEST_GAP`]).
 
 use crate::facts::is_well;
+use crate::volumes::backups::failed_over_at;
 use model::network::QUEUE_TIME;
 use model::{Claim, Feature, Node, NodeState, ServiceId, Task, TaskState};
 use notation::mounts::PROTECTED_LABEL;
@@ -17,7 +18,7 @@ const CRASHES: usize = 2;
 const CRASH_WINDOW: Duration = Duration::from_secs(10 * 60);
 
 /// Whether a task of the service serves, or a successor is on its way.
-fn expects_task(view: &Store, service: &ServiceId) -> bool {
+pub(crate) fn expects_task(view: &Store, service: &ServiceId) -> bool {
     if view.service(service).is_none_or(|it| it.spec.mode.is_job()) {
         return false;
     }
@@ -28,7 +29,19 @@ fn expects_task(view: &Store, service: &ServiceId) -> bool {
     // A first start has no clients to keep, and programs that wait for it expect a refusal.
     let mut all = view.tasks_of_service(service);
     let has_served = all.any(|it| it.running_at.is_some() || it.predecessor.is_some());
-    has_served && wanted().any(|task| is_on_its_way(view, task))
+    has_served
+        && (wanted().any(|task| is_on_its_way(view, task)) || awaits_successor(view, service))
+}
+
+/// Whether a failover has dismissed the service's tasks. Only a later entry creates their successors.
+fn awaits_successor(view: &Store, service: &ServiceId) -> bool {
+    let was_dismissed = |task: &Task| {
+        let claims = view.claims_of(task).into_iter();
+        let mut times = claims.filter_map(|it| failed_over_at(it));
+        !task.is_wanted() && times.any(|at| at >= task.meta.created_at)
+    };
+    let mut tasks = view.tasks_of_service(service);
+    view.service(service).is_some_and(|it| !it.is_idle()) && tasks.all(|it| was_dismissed(it))
 }
 
 fn is_on_its_way(view: &Store, task: &Task) -> bool {
@@ -57,11 +70,15 @@ fn is_lost(view: &Store, task: &Task) -> bool {
         && (view.claims_held_by(task).iter()).any(|it| !comes_back(it, task))
 }
 
-/// Whether the swarm makes the volume usable for the task by itself. The scheduler's refusal outlasts a move by a moment.
+/// Whether the swarm makes the volume usable for the task by itself. The scheduler's refusal outlasts a move or a failover by a moment.
 fn comes_back(claim: &Claim, task: &Task) -> bool {
     let fails_over = claim.standbys.as_ref().is_some_and(|it| it.needs_lease());
     let has_moved = (claim.moved.as_ref()).is_some_and(|it| it.since >= task.meta.created_at);
-    fails_over || claim.operation().is_some() || (has_moved && task.placed_on().is_none())
+    let has_failed_over =
+        failed_over_at(claim).is_some_and(|at| task.meta.created_at.since(at) < QUEUE_TIME);
+    fails_over
+        || claim.operation().is_some()
+        || ((has_moved || has_failed_over) && task.placed_on().is_none())
 }
 
 /// The services that expect a task, as hosts were told.

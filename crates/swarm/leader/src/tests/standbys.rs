@@ -43,6 +43,8 @@ struct Swarm {
     age: Option<Duration>,
     is_intact: bool,
     has_server: bool,
+    /// Whether hosts would have refused the clients of `db` after a decision.
+    has_refused: bool,
     /// The nodes on which another volume is in the way, and those that cannot reserve their copies.
     blocked: &'static str,
     damaged: &'static str,
@@ -91,6 +93,7 @@ impl Swarm {
             age: Some(SECOND),
             is_intact: true,
             has_server: false,
+            has_refused: false,
             blocked: "",
             damaged: "",
             edit: |_, _, _| true,
@@ -176,6 +179,7 @@ impl Swarm {
                 .proposals
             {
                 self.h.write(changes);
+                self.has_refused |= !crate::expected::expects_task(&self.h.store, &self.db);
             }
             self.h.settle();
         }

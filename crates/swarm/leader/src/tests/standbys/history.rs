@@ -2,6 +2,7 @@
 
 use super::in_step::{SYNC, WRITE};
 use super::*;
+use notation::conditions::ACCEPTED_LABEL;
 
 fn entries(store: &Store) -> Vec<String> {
     let all = store.relocations();
@@ -44,7 +45,7 @@ fn a_store_that_answers_from_its_memory_never_loses_nothing() {
         effect.needs_person && effect.reason.contains("Redis"),
         "{effect:?}"
     );
-    notation::conditions::Condition::UnsavedWrites.add_to(&mut spec.labels);
+    (spec.labels).insert(ACCEPTED_LABEL.into(), "unsaved-writes".into());
     s.deploy(spec);
     let effect = s.first_effect("data");
     assert_eq!(
@@ -54,6 +55,14 @@ fn a_store_that_answers_from_its_memory_never_loses_nothing() {
     s.cut("a");
     let all = entries(&s.h.store);
     assert!(all[0].ends_with("lost up to 3600 s of writes"), "{all:?}");
+}
+
+#[test]
+fn no_entry_of_a_failover_refuses_clients() {
+    let mut s = Swarm::newest(WRITE);
+    s.has_refused = false;
+    s.cut("a");
+    assert_eq!((s.claim().node.as_str(), s.has_refused), ("c", false));
 }
 
 #[test]

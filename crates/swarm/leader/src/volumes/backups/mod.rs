@@ -18,6 +18,7 @@ pub use runs::{DOWN_LIMIT, STALL_LIMIT};
 pub use starts::{check_obstacle, obstacle};
 pub use waits::waits;
 
+pub(crate) use policies::failed_over_at;
 pub(crate) use starts::refusal;
 
 use model::volume::backup::{Destination, VolumeBackupChange};

@@ -240,7 +240,7 @@ impl<'a> Writers<'a> {
 }
 
 /// When a standby took over, if the volume's last failover has succeeded.
-pub(super) fn failed_over_at(claim: &Claim) -> Option<Timestamp> {
+pub(crate) fn failed_over_at(claim: &Claim) -> Option<Timestamp> {
     let failover = claim.standbys.as_ref()?.failover.as_ref()?;
     failover.age.map(|_| failover.since)
 }
