@@ -43,7 +43,7 @@ impl Pace {
                 let tasks = step.view.tasks_in_slot(id, slot);
                 tasks.iter().any(|t| step.is_fresh(t.meta.changed))
             };
-            let is_restart = slots.iter().all(|slot| {
+            let restarts = |slot: &SlotKey| {
                 let tasks = step.view.tasks_in_slot(id, slot);
                 let mut wanted = tasks
                     .iter()
@@ -51,12 +51,19 @@ impl Pace {
                 tasks
                     .last()
                     .is_some_and(|new| wanted.all(|t| t.spec == new.spec || !t.may_run()))
-            });
-            let counts =
-                |s: &&SlotKey| !lately(s) && !yields_its_turn(step.view, id, s, is_restart);
-            let counted = begun.iter().filter(|s| slots.contains(*s) || counts(s));
-            let counted = counted.filter(|s| !repeats_attempt(step.view.tasks_in_slot(id, s)));
-            within_parallelism(step, id, counted.collect())?;
+            };
+            // In one pass, updates get their turn before restarts, and each kind counts the earlier slots in its own way.
+            for is_restart in [false, true] {
+                if !slots.iter().any(|it| restarts(it) == is_restart) {
+                    continue;
+                }
+                let counted = begun.iter().filter(|s| match slots.contains(*s) {
+                    true => is_restart || !restarts(s),
+                    false => !lately(s) && !yields_its_turn(step.view, id, s, is_restart),
+                });
+                let counted = counted.filter(|s| !repeats_attempt(step.view.tasks_in_slot(id, s)));
+                within_parallelism(step, id, counted.collect())?;
+            }
         }
         Ok(())
     }
