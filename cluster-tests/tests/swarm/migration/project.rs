@@ -263,14 +263,6 @@ impl Shop {
             "security.capability",
             Some(CAPABILITY),
         )?;
-        // The registry that the manager reaches has another image under the tag, and lacks this one.
-        sh(
-            self.m1(),
-            &format!(
-                "starling import -c 'ENV VERSION=2' {}/rootfs.tar $R/postgres:latest; starling push $R/postgres:latest; starling rmi $R/postgres:latest",
-                dir.display()
-            ),
-        )?;
         let status = dir.join("shop/data/pg/postmaster.pid");
         eventually("PostgreSQL is ready", DEADLINE, || {
             has_all(&fs::read_to_string(&status)?, &["ready"])
@@ -469,10 +461,9 @@ impl Shop {
             &["4000|"],
         )?;
         let name = self.docker("docker inspect -f '{{.Config.Hostname}}' shop-db-1")?;
-        // Only the registry's image has a version.
         let now = sh(
             self.m1(),
-            "starling service exec shop_db sh -c 'echo $HOSTNAME$VERSION'",
+            "starling service exec shop_db sh -c 'echo $HOSTNAME'",
         )?;
         ensure!(name.trim() == now.trim(), "{name} is now {now}");
         let read = "starling service exec shop_web cat /uploads/second /app/cache/session";

@@ -112,7 +112,12 @@ impl Run<'_> {
                 return true;
             }
         }
-        false
+        // A deploy prefers the registry's image to a copy.
+        self.report.add(Level::Error, &format!("image {name}"), format!(
+            "its registry has another image under this tag, which a deploy would run, and lacks this one: push it, or recreate its containers with a tag that the registry lacks, such as {}:migrated",
+            reference.name
+        ));
+        true
     }
 
     /// Images with the same base go in one archive, which has each layer once.

@@ -192,7 +192,7 @@ async fn an_image_is_left_to_a_registry_only_if_that_has_its_digest() {
     for (tagged, has_digest, words) in [
         ("a", true, "left to its registry"),
         ("b", true, "its tag now means another image"),
-        ("b", false, "would be copied"),
+        ("b", false, "which a deploy would run"),
     ] {
         let swarm = mock::start(move |path| match path {
             "/distribution/web:latest/json" => {
@@ -203,7 +203,11 @@ async fn an_image_is_left_to_a_registry_only_if_that_has_its_digest() {
         });
         let text = run((&with_images(&["web"]), &swarm), "--check", copy).await;
         assert!(text.contains(words), "{words}: {text}");
-        assert_eq!(text.contains("sha256:"), words.contains("tag"), "{text}");
+        assert_eq!(
+            text.contains("sha256:"),
+            words.contains("its tag"),
+            "{text}"
+        );
     }
 }
 
