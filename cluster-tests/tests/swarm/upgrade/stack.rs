@@ -68,7 +68,7 @@ impl<'a> Shop<'a> {
     /// Deploys it with the client of a manager's version, and waits until it serves this page.
     pub(super) fn deploy(&self, page: &str) -> Result<()> {
         let script = format!(
-            "cd ../shop; echo {page} >site/index.html; git add site/index.html
+            "cd ../shop; echo {page} >site/index.html; [ ! -e .git ] || git add site/index.html
              starling stack deploy --resolve-image never --protect=sync --detach=false shop"
         );
         sh(self.manager()?, &script)?;
