@@ -71,7 +71,7 @@ pub(crate) fn admit(call: &Call, route: &Route, id: &str) -> Result<(), ApiError
         }
         _ => {
             return Err(forbidden(
-                "a manager may only inspect, exec, attach, copy, and request stats and top of tasks, export and import volumes, read their backups, remove copies of claimed ones, and read the router's counters and log: use the node's own socket for anything else",
+                "a manager may only inspect, exec, attach, copy, and request stats, top and changes of tasks, export and import volumes, read their backups, remove copies of claimed ones, and read the router's counters and log: use the node's own socket for anything else",
             ));
         }
     };

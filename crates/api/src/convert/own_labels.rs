@@ -132,16 +132,9 @@ pub(crate) fn check_service(
     let mut warnings = Vec::new();
     for (at, (what, labels)) in labels_of(spec).into_iter().enumerate() {
         warnings.extend(check(what, &labels, stored.as_ref().map(|it| &it[at].1))?);
-        let is_unknown = |key: &&String| {
-            !OWN.iter().any(|own| is_kind(own.0, key))
-                && !SET_BY_COMMANDS.iter().any(|it| key.starts_with(it))
-        };
         // One is enough to name, however many there are.
-        if let Some(key) = labels.keys().find(is_unknown) {
-            let known = OWN.map(|own| own.0).join(", ");
-            warnings.push(format!(
-                "the label {key} has no effect: Starling knows {known}"
-            ));
+        if let Some(key) = labels.keys().find(|key| is_unknown(key)) {
+            warnings.push(without_effect(key));
         }
     }
     let unmatched = Declared::of(&spec.labels).unmatched(&spec.task.container.mounts);
@@ -149,6 +142,31 @@ pub(crate) fn check_service(
         format!("no mount has the target {path:?}: {SHARED_MOUNTS_LABEL} and {DISPOSABLE_MOUNTS_LABEL} list paths in the container")
     }));
     Ok(warnings)
+}
+
+fn is_unknown(key: &str) -> bool {
+    !OWN.iter().any(|own| is_kind(own.0, key))
+        && !SET_BY_COMMANDS.iter().any(|it| key.starts_with(it))
+}
+
+fn without_effect(key: &str) -> String {
+    let known = OWN.map(|own| own.0).join(", ");
+    format!("the label {key} has no effect: Starling knows {known}")
+}
+
+/// Refuses a new label that has Starling's prefix and no meaning. A misspelled one may be meant to protect data.
+pub(crate) fn ensure_known(
+    spec: &ServiceSpec,
+    current: Option<&ServiceSpec>,
+) -> Result<(), ApiError> {
+    let stored = current.map(labels_of);
+    for (at, (_, labels)) in labels_of(spec).into_iter().enumerate() {
+        let is_new = |key: &String| stored.as_ref().is_none_or(|it| !it[at].1.contains_key(key));
+        if let Some(key) = labels.keys().find(|key| is_unknown(key) && is_new(key)) {
+            return Err(invalid(without_effect(key)));
+        }
+    }
+    Ok(())
 }
 
 /// The labels that have Starling's prefix, by what carries them.
@@ -217,6 +235,20 @@ mod tests {
         assert!(warnings("starling.stopdelay")[0].contains(STOP_DELAY_LABEL));
         assert!(warnings("starling.stack.platform").is_empty());
         assert!(warnings("Starling.Standby")[0].contains("starling.standby"));
+    }
+
+    #[test]
+    fn a_misspelled_label_is_refused_on_request_unless_the_service_has_it_already() {
+        for what in OF_SERVICES {
+            let spec = service(what, "starling.bakup");
+            let refusal = ensure_known(&spec, None).unwrap_err().to_string();
+            assert!(refusal.contains(BACKUP_LABEL), "{refusal}");
+            assert!(ensure_known(&spec, Some(&ServiceSpec::default())).is_err());
+            assert_eq!(ensure_known(&spec, Some(&spec)), Ok(()));
+        }
+        for key in ["starling.stack.platform", "team.starling", BACKUP_LABEL] {
+            assert_eq!(ensure_known(&service(Labelled::Service, key), None), Ok(()));
+        }
     }
 
     #[test]

@@ -69,7 +69,7 @@ pub(super) static ROUTES: &[Route] = routes! {
         |call, id| container_usage::top(call, id).await;
     GET    "/containers/{id..}/stats"     "container.stats"     Read   Container Tunnel
         |call, id| container_usage::stats(call, id).await;
-    GET    "/containers/{id..}/changes"   "container.diff"      Read   Container Client
+    GET    "/containers/{id..}/changes"   "container.diff"      Read   Container Tunnel
         |call, id| container_files::changes(call, id).await;
     GET    "/containers/{id..}/export"    "container.export"    Read   Container Client
         |call, id| container_files::export(call, id).await;

@@ -63,6 +63,7 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "GET /containers/{id..}/json",
             "GET /containers/{id..}/top",
             "GET /containers/{id..}/stats",
+            "GET /containers/{id..}/changes",
             "HEAD /containers/{id..}/archive",
             "GET /containers/{id..}/archive",
             "PUT /containers/{id..}/archive",

@@ -5,6 +5,7 @@ use crate::body::{Body, Update, json, malformed};
 use crate::router::Call;
 use crate::{ApiError, auth, convert, pins};
 use api_types::service as json_service;
+use api_types::starling::KNOWN_LABELS;
 use api_types::swarm_images::{BUILT_IMAGE, RESOLVE_IMAGE};
 use http::Response;
 use model::control::Write;
@@ -22,6 +23,7 @@ struct UpdateParams {
     auth_of_previous: bool,
     auth: auth::SentCredentials,
     dry_run: bool,
+    knows_labels: bool,
     resolves_image: bool,
     built_image: String,
     api_version: crate::version::Version,
@@ -71,6 +73,7 @@ fn params(call: &Call) -> Result<UpdateParams, ApiError> {
         auth_of_previous,
         auth: auth::of_service(&call.headers)?,
         dry_run: call.query.boolean("dryRun")?,
+        knows_labels: call.query.boolean(KNOWN_LABELS)?,
         resolves_image: call.query.boolean(RESOLVE_IMAGE)?,
         built_image: call.query.get(BUILT_IMAGE).to_owned(),
         api_version: api_version(call),
@@ -90,6 +93,7 @@ pub(super) fn api_version(call: &Call) -> crate::version::Version {
 /// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
 /// - Query `resolveImage` (`bool`): Looks up again which image the name means on the manager.
 /// - Query `builtImage` (`String`): The ID of the image that a deploy has built for it on the manager.
+/// - Query `knownLabels` (`bool`): Refuses a new label that begins with `starling.` and has no meaning.
 /// - Query `revision` (`u64`): With `rollback=previous`, the revision to return to.
 /// - Query `codeOnly` (`bool`): With `rollback=previous`, returns only the image, command, working directory and health check.
 /// - Body (`service::ServiceSpec`)
@@ -132,6 +136,9 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
             let sent = sent.ok_or_else(|| malformed(api_types::DecodeError::Empty))?;
             let auth = registry_auth(&service, &params)?;
             let (mut spec, warnings) = new_spec(&service, sent, params.api_version, auth)?;
+            if params.knows_labels {
+                convert::own_labels::ensure_known(&spec, Some(&service.spec))?;
+            }
             crate::protection::check(&api, &headers, Some(&*service.spec), &mut spec).await?;
             let (resolves, built) = (params.resolves_image, &params.built_image);
             note = pins::settle(&api, &mut spec, Some(&*service), resolves, built).await?;

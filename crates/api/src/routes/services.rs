@@ -6,6 +6,7 @@ use crate::router::Call;
 use crate::{Api, ApiError, auth, filter, names, pins};
 use api_types::service as json_service;
 use api_types::starling::Difference;
+use api_types::starling::KNOWN_LABELS;
 use api_types::swarm_images::{BUILT_IMAGE, RESOLVE_IMAGE};
 use http::{Response, StatusCode};
 use model::control::{Query, Selector, Write, Written};
@@ -128,6 +129,7 @@ fn with_freeze(
 /// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
 /// - Query `resolveImage` (`bool`): Looks up again which image the name means on the manager.
 /// - Query `builtImage` (`String`): The ID of the image that a deploy has built for it on the manager.
+/// - Query `knownLabels` (`bool`): Refuses a new label that begins with `starling.` and has no meaning.
 /// - Body (`service::ServiceSpec`)
 /// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
@@ -140,6 +142,9 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         spec.name = names::generate(call.api.host.random());
     }
     validate(&spec, &[])?;
+    if call.query.boolean(KNOWN_LABELS)? {
+        convert::own_labels::ensure_known(&spec, None)?;
+    }
     crate::protection::check(&call.api, &call.headers, None, &mut spec).await?;
     tolerated.extend(super::routing::warning(&call.api, None, &spec).await);
     let resolves = call.query.boolean(RESOLVE_IMAGE)?;

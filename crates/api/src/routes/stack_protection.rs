@@ -147,10 +147,13 @@ fn data_of(
         if !volume.is_empty && (is_own || (is_admin && asked.contains(name.as_str()))) {
             let is_first = data.hosts.insert(name.clone(), String::new()).is_none();
             data.own.extend((is_own && is_first).then(|| name.clone()));
+            let is_split = !is_first && !data.split.contains(name);
+            data.split.extend(is_split.then(|| name.clone()));
         }
     }
     for claim in claims {
         let name = claim.volume.as_str();
+        data.split.retain(|it| it != name);
         missing.remove(name);
         if asked.contains(name) || name.starts_with(&prefix) || data.hosts.contains_key(name) {
             let node = nodes.iter().find(|it| it.id == claim.node);

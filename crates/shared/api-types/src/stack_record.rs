@@ -97,5 +97,7 @@ go_json! {
         own: Vec<String> = "Own",
         /// The volumes that were asked for, and that no node has.
         missing: Vec<String> = "Missing",
+        /// Those of `Hosts` that have files on several nodes, and no claim.
+        split: Vec<String> = "Split" omitempty,
     }
 }

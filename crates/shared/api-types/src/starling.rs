@@ -9,6 +9,9 @@ use crate::service::ServiceSpec;
 use crate::{StringMap, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+/// The parameter with which the write of a service refuses a new label of Starling's that has no meaning.
+pub const KNOWN_LABELS: &str = "knownLabels";
+
 /// A request value that stays unchanged if omitted. Its field is `omitempty`, so that `Keep` is not serialized.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub enum Change<T> {

@@ -13,6 +13,7 @@ use api_types::service::{
     EndpointSpec, GlobalJob, GlobalService, PortConfig, ReplicatedJob, ReplicatedService,
     ServiceCreateResponse, ServiceMode, ServiceSpec,
 };
+use api_types::starling::KNOWN_LABELS;
 use api_types::task::{
     ContainerSpec, DnsConfig, FileTarget, GenericResource, Limit, Placement, PlacementPreference,
     ResourceRequirements, Resources, TaskSpec,
@@ -234,7 +235,11 @@ pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<(
     if plan.dry_run {
         let answer = session
             .client
-            .post("/services/create", &[DRY_RUN], Some(&spec))
+            .post(
+                "/services/create",
+                &[DRY_RUN, (KNOWN_LABELS, "1")],
+                Some(&spec),
+            )
             .await?;
         let of = match spec.name.as_str() {
             "" => "a new service".to_owned(),
@@ -244,7 +249,7 @@ pub(super) async fn create(session: &mut Session, args: &CreateArgs) -> Result<(
     }
     let created: ServiceCreateResponse = session
         .client
-        .post_json("/services/create", &[], Some(&spec))
+        .post_json("/services/create", &[(KNOWN_LABELS, "1")], Some(&spec))
         .await?;
     for warning in created.warnings.unwrap_or_default() {
         session.console.line_err(warning);

@@ -9,6 +9,7 @@ use super::revisions::{RollbackArgs, rollback};
 use super::spec;
 use crate::parse::words;
 use api_types::service::{Service, ServiceMode, ServiceSpec, ServiceUpdateResponse};
+use api_types::starling::KNOWN_LABELS;
 use api_types::starling::{Change, DryRunPlan};
 use api_types::swarm_images::RESOLVE_IMAGE;
 use clap::Args;
@@ -134,7 +135,7 @@ pub(super) async fn post(
     more: &[(&str, &str)],
 ) -> Result<bytes::Bytes> {
     let version = service.version.index.to_string();
-    let query = [more, &[("version", version.as_str())]].concat();
+    let query = [more, &[(KNOWN_LABELS, "1"), ("version", version.as_str())]].concat();
     let path = object("/services", &service.id, "/update")?;
     session
         .client
