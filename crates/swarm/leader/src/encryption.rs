@@ -79,17 +79,12 @@ impl Leader {
         let Some(cluster) = view.cluster() else {
             return;
         };
-        let (mut changes, mut is_plain) = (Vec::new(), is_exposed(cluster));
+        let (mut changes, is_plain) = (Vec::new(), is_exposed(cluster));
         let is_public = |it: &Node| it.is_public() && it.status.state == NodeState::Ready;
         let begins = is_plain && !cluster.spec.encrypt && view.nodes().any(|it| is_public(it));
-        if begins {
-            match self.begin_encryption(step, cluster) {
-                // The tasks of a host without a daemon would lose large packets.
-                Some(_) if view.nodes().any(|it| self.lacks_daemon(it)) => {}
-                Some(begin) => changes = begin,
-                // A node cannot encrypt, which is listed as a problem.
-                None => is_plain = false,
-            }
+        // The tasks of a host without a daemon would lose large packets. If a node cannot encrypt, new ones stay paused.
+        if begins && !view.nodes().any(|it| self.lacks_daemon(it)) {
+            changes = self.begin_encryption(step, cluster).unwrap_or_default();
         }
         if begins || cluster.spec.encrypt || !is_plain {
             let nodes = view.nodes();

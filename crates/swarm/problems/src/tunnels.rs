@@ -13,14 +13,23 @@ const MAX_NAMED: usize = 3;
 pub(crate) fn unencrypted(view: &Store, cluster: &Cluster) -> Option<Problem> {
     let (kind, encrypt) = (Kind::OverlaysUnencrypted, cluster.spec.encrypt);
     let is_changing = cluster.encryption.next(encrypt).is_some();
+    let waiting = || (view.nodes()).filter(|it| it.spec.labels.contains_key(WAITING_LABEL));
+    let unable =
+        || (view.nodes()).filter(|it| it.description.iter().any(|it| it.tunnel_key.is_none()));
+    if !encrypt && waiting().next().is_some() && unable().next().is_some() {
+        let text = format!(
+            "{} cannot encrypt, so these new nodes with public addresses are paused: {}",
+            crate::labels::names(unable().map(AsRef::as_ref)),
+            crate::labels::names(waiting().map(AsRef::as_ref))
+        );
+        let remedy = "give its kernel IPv6, and WireGuard or /dev/net/tun; or keep plain traffic with 'starling swarm update --encrypt=false'";
+        return Some(kind.warning(SWARM, text, remedy));
+    }
     if is_changing && cluster.spec.encryption_choice() == Some(Choice::Automatic) {
-        let waiting = view
-            .nodes()
-            .filter(|it| it.spec.labels.contains_key(WAITING_LABEL));
         let mut text =
             "a node has a public address, and the change to encrypted traffic is not complete"
                 .to_owned();
-        match crate::labels::names(waiting.map(AsRef::as_ref)).as_str() {
+        match crate::labels::names(waiting().map(AsRef::as_ref)).as_str() {
             "" => {}
             names => text += &format!(", so these new nodes are paused: {names}"),
         }

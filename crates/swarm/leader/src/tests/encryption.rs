@@ -172,6 +172,19 @@ fn a_public_node_that_joins_gets_no_task_before_traffic_is_encrypted() {
 }
 
 #[test]
+fn a_public_node_that_joins_gets_no_task_while_a_node_cannot_encrypt() {
+    let mut h = newest(&["a"]);
+    let everywhere = h.create(spec("agent", Mode::Global));
+    h.without_tunnel_key.insert("b".into());
+    connect_from(&mut h, "b", PUBLIC);
+    h.advance(Duration::from_secs(600));
+    assert_eq!(h.store.encryption(), Off);
+    assert_eq!(h.running(&everywhere).len(), 1);
+    decline(&mut h);
+    assert_eq!(availability(&h, "b"), Availability::Active);
+}
+
+#[test]
 fn an_operator_who_turns_encryption_off_is_obeyed() {
     let mut h = newest(&["a"]);
     connect_from(&mut h, "b", PUBLIC);

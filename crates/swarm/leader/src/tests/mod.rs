@@ -310,6 +310,8 @@ struct Harness {
     addr: &'static str,
     /// The nodes that run this version. The others run 0.3.
     upgraded: BTreeSet<NodeId>,
+    /// The nodes that cannot encrypt.
+    without_tunnel_key: BTreeSet<NodeId>,
     /// The version that they announce when they connect.
     features_of_upgraded: model::feature::Release,
     /// The last [`Output::RoutersFollow`].
@@ -445,6 +447,7 @@ impl Harness {
             presence_port: None,
             addr: "127.0.0.1",
             upgraded: BTreeSet::new(),
+            without_tunnel_key: BTreeSet::new(),
             features_of_upgraded: model::feature::Release::CURRENT,
             routers_follow: 0,
         };
@@ -589,7 +592,7 @@ impl Harness {
         let mut description = description(id.as_str());
         if self.upgraded.contains(id) {
             description.features = self.features_of_upgraded.features();
-            description.tunnel_key = Some([1; 32]);
+            description.tunnel_key = (!self.without_tunnel_key.contains(id)).then_some([1; 32]);
         }
         self.step(Input::SessionOpened {
             node: id.clone(),
