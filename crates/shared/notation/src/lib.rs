@@ -12,6 +12,7 @@ pub mod pem;
 pub mod reason;
 pub mod reference;
 pub mod release;
+pub mod runs;
 pub mod stores;
 pub mod template;
 pub mod text;

@@ -7,24 +7,22 @@ use api_types::volume_backup::{Backup, Files};
 use client::{Error, Result};
 use console::past::Past;
 use console::session::Session;
+use notation::runs::{self, MAX_INCOMPLETE_RUNS};
 use notation::units::human_duration;
 use std::time::Duration;
 
-/// The runs that are skipped because they lack a volume. After that, newer data is worth more than one moment.
-const MAX_INCOMPLETE_RUNS: usize = 5;
 /// The writes that a restore may lack without a warning: a few intervals of a minute.
 const USUAL_GAP: Duration = Duration::from_secs(300);
 
 /// The backup whose run was meant to save one of the other volumes too, and has not.
 fn of_incomplete_run<'a>(chosen: &[(&'a str, &'a Backup)]) -> Option<usize> {
-    chosen.iter().position(|(_, own)| {
-        let lacks_it = |(volume, other): &(&str, &Backup)| {
-            own.taken_with.iter().any(|it| it == volume)
-                && other.run != own.run
-                && other.time < own.time
-        };
-        chosen.iter().any(lacks_it)
-    })
+    let saved = chosen.iter().map(|(volume, it)| runs::Saved {
+        volume,
+        run: &it.run,
+        time: it.time,
+        taken_with: &it.taken_with,
+    });
+    runs::of_incomplete_run(&Vec::from_iter(saved))
 }
 
 /// A backup of each volume. The daemon chooses each one, because it knows which history the volume had at that time.

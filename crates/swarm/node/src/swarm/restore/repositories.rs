@@ -8,6 +8,7 @@ use model::Timestamp;
 use model::snapshot::Snapshot;
 use model::validate::is_volume_name;
 use model::volume::backup::{Destination, IMAGES_REPOSITORY, Location, Owner, StoredBackup};
+use notation::runs::{MAX_INCOMPLETE_RUNS, Saved, of_incomplete_run};
 use repository::{ErrorKind, Inventory};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ const MAX_REPOSITORIES: usize = 10_000;
 const OFFER_LIMIT: Duration = Duration::from_secs(20);
 
 /// The backup that a volume is restored from.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Backup {
     pub(super) stored: StoredBackup,
     /// Whether it is of the data of the volume's claim.
@@ -169,7 +170,7 @@ async fn read(
         let folder = &destination.location.destination;
         return Err(format!("{folder} has over {MAX_REPOSITORIES} repositories"));
     }
-    let mut found = BTreeMap::new();
+    let (mut found, mut inventories) = (BTreeMap::new(), BTreeMap::new());
     for names in names.chunks(AT_ONCE) {
         let mut lists = Vec::new();
         for name in names {
@@ -180,14 +181,60 @@ async fn read(
         }
         for (name, list) in names.iter().zip(join_all(lists).await) {
             let newest = match list {
-                Ok(inventory) => choose(state, name, inventory, until),
+                Ok(inventory) => {
+                    inventories.insert(name.clone(), inventory.clone());
+                    choose(state, name, inventory, until)
+                }
                 Err(error) if matches!(error.kind, ErrorKind::NoRepository) => None,
                 Err(error) => Some(Err(error.text)),
             };
             found.extend(newest.map(|newest| (name.clone(), newest)));
         }
     }
+    skip_incomplete_runs(&mut found, |name, before| {
+        choose(state, name, inventories.get(name)?.clone(), Some(before))?.ok()
+    });
     Ok(found)
+}
+
+/// Takes earlier backups of the volumes whose last run was interrupted, so that those of one run fit each other. `earlier`
+/// chooses for a volume and a time. Volumes that have no complete run keep their newest backups.
+pub(super) fn skip_incomplete_runs(
+    found: &mut BTreeMap<String, Result<Backup, String>>,
+    earlier: impl Fn(&str, Timestamp) -> Option<Backup>,
+) {
+    let read = found
+        .iter()
+        .filter_map(|(name, it)| Some((name.clone(), it.clone().ok()?)));
+    let mut left = Vec::from_iter(read);
+    while let Some(first) = left.pop() {
+        let mut group = vec![first];
+        let is_related = |one: &(String, Backup), other: &(String, Backup)| {
+            one.1.stored.taken_with.contains(&other.0) || other.1.stored.taken_with.contains(&one.0)
+        };
+        while let Some(at) =
+            (left.iter()).position(|it| group.iter().any(|own| is_related(own, it)))
+        {
+            group.push(left.swap_remove(at));
+        }
+        for _ in 0..MAX_INCOMPLETE_RUNS * group.len() {
+            let saved = group.iter().map(|(volume, it)| Saved {
+                volume,
+                run: &it.stored.run,
+                time: it.stored.at,
+                taken_with: &it.stored.taken_with,
+            });
+            let Some(at) = of_incomplete_run(&Vec::from_iter(saved)) else {
+                found.extend(group.into_iter().map(|(name, it)| (name, Ok(it))));
+                break;
+            };
+            let (name, backup) = &mut group[at];
+            match earlier(name, Timestamp(backup.stored.at.0 - 1)) {
+                Some(older) if !older.is_too_new && older.doubt.is_none() => *backup = older,
+                _ => break,
+            }
+        }
+    }
 }
 
 /// Loads the pinned images that this host lacks, or in a dry run looks for them.
@@ -225,5 +272,44 @@ pub(super) async fn load_images(state: &Snapshot, engine: &Engine, dry_run: bool
         note: (loaded > 0).then_some(note),
         obstacles: problems,
         without_rollback: lost::without_rollback(state, &missing),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The times that are chosen among those of the volumes a and b, which are saved together, and of c.
+    fn chosen(a: &[i64], b: &[i64]) -> Vec<i64> {
+        let newest = |name: &str, until: Timestamp| {
+            let (times, with) = match name {
+                "a" => (a, vec!["b".into()]),
+                "b" => (b, vec!["a".into()]),
+                _ => (&[9][..], Vec::new()),
+            };
+            let at = *times.iter().rfind(|it| **it <= until.0)?;
+            let stored = StoredBackup {
+                at: Timestamp(at),
+                run: at.to_string(),
+                taken_with: with,
+                ..StoredBackup::default()
+            };
+            Some(Backup {
+                stored,
+                ..Backup::default()
+            })
+        };
+        let all = ["a", "b", "c"].map(|it| (it.into(), Ok(newest(it, Timestamp(99)).unwrap())));
+        let mut found = BTreeMap::from(all);
+        skip_incomplete_runs(&mut found, newest);
+        Vec::from_iter(found.into_values().map(|it| it.unwrap().stored.at.0))
+    }
+
+    #[test]
+    fn the_volumes_of_an_interrupted_run_get_the_last_complete_one() {
+        assert_eq!(chosen(&[1, 2, 3], &[1, 2, 3]), [3, 3, 9]);
+        assert_eq!(chosen(&[1, 2, 3], &[1, 2]), [2, 2, 9]);
+        assert_eq!(chosen(&[1, 3], &[1, 2]), [1, 1, 9]);
+        assert_eq!(chosen(&[3], &[2]), [3, 2, 9]);
     }
 }
