@@ -11,6 +11,7 @@ use std::collections::hash_map::{Entry, HashMap};
 use std::ffi::{CStr, CString};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// Extended attributes that are preserved when a file is copied.
@@ -37,6 +38,21 @@ pub(super) fn fill(
         return Ok(());
     }
     copy_from(merged(lower, volume, empty)?, target, volume, begin)
+}
+
+/// Runs a `fill` of a volume that is in use. If it stays empty, it keeps the user to which a container has given it: that
+/// one may yet save its data there, as while its successor is prepared.
+pub(super) fn keeping_owner(
+    volume: &Path,
+    fill: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    let before = std::fs::metadata(volume)?;
+    fill()?;
+    if before.uid() != 0 && std::fs::read_dir(volume)?.next().is_none() {
+        std::os::unix::fs::chown(volume, Some(before.uid()), Some(before.gid()))?;
+        std::fs::set_permissions(volume, before.permissions())?;
+    }
+    Ok(())
 }
 
 fn copy_from(

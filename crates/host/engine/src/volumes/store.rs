@@ -442,7 +442,10 @@ impl Store {
             )
         };
         let directory = self.paths.volumes().join(&volume.name);
-        if in_use || !volume.options.is_empty() || self.has_foreign_mount(&volume.name)? {
+        if in_use {
+            return super::copy::keeping_owner(&volume.mountpoint, || copy(&|| Ok(())));
+        }
+        if !volume.options.is_empty() || self.has_foreign_mount(&volume.name)? {
             return copy(&|| Ok(()));
         }
         let mark = directory.join(FILLING);

@@ -206,6 +206,19 @@ async fn an_empty_volume_is_filled_from_the_image() {
 }
 
 #[tokio::test]
+async fn an_empty_volume_keeps_the_user_of_a_running_container() {
+    use std::os::unix::fs::MetadataExt;
+    let host = Host::new().await;
+    let with_volume = |name, script| with_mount(&host, name, script, volume("empty", "/tmp"));
+    let running = host.engine().create(with_volume("a", "sleep 1000")).await;
+    host.engine().start(&running.unwrap()).await.unwrap();
+    let root = host.path("data/volumes/empty/_data");
+    std::os::unix::fs::chown(&root, Some(999), Some(999)).unwrap();
+    host.run(with_volume("b", "true")).await;
+    assert_eq!(root.metadata().unwrap().uid(), 999);
+}
+
+#[tokio::test]
 async fn a_volume_is_filled_from_an_image_of_many_layers() {
     /// Too many layers for old kernels, which limit the list of paths to 255 bytes.
     const LAYERS: usize = 40;
