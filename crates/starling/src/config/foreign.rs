@@ -5,6 +5,14 @@ use super::options::{FOREIGN, Foreign, Lack};
 use anyhow::bail;
 use serde_json::Value;
 
+/// The options of networks that keep ports or traffic private.
+const RESTRICTING: [&str; 3] = ["host_binding_ipv", "enable_icc", "encrypted"];
+
+fn restricts_networks(option: &Foreign, value: &Value) -> bool {
+    let text = value.to_string();
+    option.key == "default-network-opts" && RESTRICTING.iter().any(|it| text.contains(it))
+}
+
 /// Returns a warning for each unimplemented option that is set.
 ///
 /// # Errors
@@ -25,6 +33,7 @@ pub(super) fn check(given: &Given) -> anyhow::Result<Vec<String>> {
                 warnings.push("seccomp-profile unconfined is not built yet: containers keep the built-in profile".into());
             }
             Lack::Exposed => exposed.push(option.key),
+            Lack::Warning(_) if restricts_networks(option, value) => exposed.push(option.key),
             Lack::Warning("") => {
                 warnings.push(format!("{} is not built yet and has no effect", option.key))
             }

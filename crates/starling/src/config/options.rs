@@ -209,7 +209,8 @@ pub(super) const FOREIGN: &[Foreign] = {
         ignored("bridge", Text).short('b'),
         ignored("default-gateway", Text),
         ignored("default-gateway-v6", Text),
-        ignored("iptables", Switch).idle(BOTH),
+        // Without dockerd's rules, the host's firewall decides who reaches a published port.
+        guard("iptables", Switch).idle(&["true"]),
         ignored("ip6tables", Switch).idle(BOTH),
         ignored("ip-forward", Switch).idle(BOTH),
         ignored("ip-forward-no-drop", Switch).idle(BOTH),

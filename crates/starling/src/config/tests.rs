@@ -146,7 +146,7 @@ fn an_ordinary_daemon_json_of_docker_works() {
         "live-restore": true, "exec-opts": ["native.cgroupdriver=systemd"],
         "default-ulimits": {"nofile": {"Name": "nofile", "Hard": 64, "Soft": 32}},
         "labels": ["rack=7"], "insecure-registries": ["10.0.0.0/8"], "registry-mirrors": ["https://mirror.example"],
-        "debug": true, "hosts": ["unix://"], "group": "wheel", "icc": true, "iptables": false, "userns-remap": "",
+        "debug": true, "hosts": ["unix://"], "group": "wheel", "icc": true, "iptables": true, "userns-remap": "",
         "features": {"containerd-snapshotter": true}, "dns": ["9.9.9.9"], "max-concurrent-downloads": 10
     }"#;
     let (config, said) = warned(&[], file);
@@ -224,6 +224,12 @@ fn unimplemented_security_options_prevent_startup() {
             "authorization-plugins",
         ),
         (&["--selinux-enabled"], "", "selinux-enabled"),
+        (&["--iptables=false"], "", "iptables"),
+        (
+            &[],
+            r#"{"default-network-opts": {"bridge": {"com.docker.network.bridge.host_binding_ipv4": "127.0.0.1"}}}"#,
+            "default-network-opts",
+        ),
     ] {
         let error = configure(args, file.as_bytes()).unwrap_err().to_string();
         assert!(
