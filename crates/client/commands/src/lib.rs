@@ -10,6 +10,7 @@ pub mod context;
 pub mod going_back;
 pub mod image;
 mod key_files;
+pub mod layer;
 pub mod login;
 pub mod network;
 pub mod node;

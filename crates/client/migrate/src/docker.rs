@@ -6,7 +6,6 @@ use api_types::container::CreateResponse;
 use api_types::exec::{ExecCreateRequest, ExecCreateResponse, ExecInspect, ExecStartRequest};
 use api_types::files::{PATH_STAT_HEADER, PathStat};
 use api_types::image::Image;
-use base64::prelude::{BASE64_STANDARD, Engine};
 use client::{Client, Download, Error, FrameDecoder, Host, Query, Result, Stream, escape};
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncReadExt;
@@ -94,9 +93,7 @@ impl Docker {
             Err(Error::Api { status: 404, .. }) => return Ok(None),
             headers => headers.map_err(|error| self.failed(error))?,
         };
-        let json = headers.get(PATH_STAT_HEADER);
-        let json = json.and_then(|text| BASE64_STANDARD.decode(text).ok());
-        let stat = json.and_then(|json| api_types::from_json(&json).ok());
+        let stat = commands::layer::stat_in(&headers);
         let why = || format!("the header {PATH_STAT_HEADER} is missing or invalid");
         stat.map(Some)
             .ok_or_else(|| self.failed(Error::Failed(why())))

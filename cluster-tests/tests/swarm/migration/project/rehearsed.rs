@@ -257,12 +257,14 @@ impl Move<'_> {
     /// Returns the flags that the next run needs.
     fn fall_back(&self) -> Result<String> {
         self.reader.sh("echo PORT=8001 >app.conf")?;
+        let refusal = "the checkout has other content for /app.conf";
+        self.migrate("--deploy", 1, &[refusal, "--accept web:/app.conf"])?;
         let phrases = [
-            "the checkout has other content for /app.conf",
             "service shop_web: ",
             "so it was stopped, and keeps its volumes. The project was started again",
         ];
-        let flags = "--deploy --timeout 6s --https web=shop.example.com:8000";
+        let flags =
+            "--deploy --accept web:/app.conf --timeout 6s --https web=shop.example.com:8000";
         let printed = self.migrate(flags, 1, &phrases)?;
         self.ensure_running(2)?;
         let left = self

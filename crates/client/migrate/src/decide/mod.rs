@@ -2,7 +2,6 @@
 
 pub(crate) mod archive;
 pub(crate) mod images;
-pub(crate) mod layer;
 pub(crate) mod networks;
 pub(crate) mod nodes;
 pub(crate) mod runtimes;

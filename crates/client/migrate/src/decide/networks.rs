@@ -18,6 +18,15 @@ pub(crate) fn request(
     let mut options = network.options.clone();
     options.remove(VXLAN_IDS);
     if network.ingress {
+        let mut own = swarms.target.cluster.spec.starling.iter();
+        if options.remove("encrypted").is_some() && !own.any(|it| it.encrypt.value() == Some(&true))
+        {
+            report.refuse(
+                &object,
+                "ingress",
+                "it is encrypted, and Starling's is not: run 'starling swarm update --encrypt'",
+            );
+        }
         if !options.is_empty() {
             let keys = Vec::from_iter(options.into_keys()).join(", ");
             report.add(Level::Note, &object, format!("Starling keeps its own ingress network, so these options are not copied: {keys}"));

@@ -609,6 +609,18 @@ fn a_subnet_inside_the_ingress_network_is_given_up_only_after_a_refusal() {
 }
 
 #[test]
+fn an_encrypted_ingress_network_needs_an_encrypted_swarm() {
+    let ingress = of(json!({"Name": "ingress", "Ingress": true, "Options": {"encrypted": ""}}));
+    let mut swarms = swarms();
+    for is_encrypted in [false, true] {
+        swarms.target.cluster.spec = of(json!({"Starling": {"Encrypt": is_encrypted}}));
+        let mut report = Report::default();
+        networks::request(&swarms, &ingress, &mut report);
+        assert_eq!(report.holds_back("network ingress"), !is_encrypted);
+    }
+}
+
+#[test]
 fn a_service_that_depends_on_the_default_runtime_is_a_problem() {
     let problem = |runtime: Option<&str>, task: &Value, image_env: &[&str]| {
         let mut swarms = database("running");

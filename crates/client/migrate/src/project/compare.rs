@@ -67,6 +67,8 @@ pub(super) struct Original {
     pub(super) image_config: Option<ImageConfig>,
     /// Whether that name now means another image in its registry.
     pub(super) tag_has_moved: bool,
+    /// The name under which its image is copied, if a registry has another image under its own.
+    pub(super) copied_as: Option<String>,
     /// Those of its processes.
     pub(super) users: BTreeSet<User>,
     /// The names of the containers on its networks that are not of the project.
@@ -125,9 +127,19 @@ impl Original {
                 self.image
             ));
         }
+        if let Some(copy) = &self.copied_as {
+            to.refuses("image", &self.use_copy(copy));
+        }
         for (port, address) in bound_by_default(&self.summary, &self.details) {
             to.refuses(&port.to_string(), &opened(port, address));
         }
+    }
+
+    fn use_copy(&self, copy: &str) -> String {
+        format!(
+            "a deploy would run the registry's {}, which is another image. Its own is copied as {copy}: write `image: {copy}`, and run this command with --deploy in the checkout",
+            self.image
+        )
     }
 
     fn health(&self, to: &mut Findings<'_>) {
@@ -149,8 +161,12 @@ impl Original {
         );
         let image = spec.labels.get(compose::stack::IMAGE).unwrap_or(&new.image);
         let parsed = [&self.image, image].map(|it| Reference::parse(it).ok());
+        if let Some(copy) = &self.copied_as {
+            if image != copy {
+                to.fails("image", &self.use_copy(copy));
+            }
         // A digest keeps the old image, as the check itself may advise.
-        if let [Some(was), Some(is)] = parsed.map(|it| it.map(Reference::with_default_tag))
+        } else if let [Some(was), Some(is)] = parsed.map(|it| it.map(Reference::with_default_tag))
             && !self.image.starts_with("sha256:")
             && (was.name != is.name || (is.digest.is_none() && was.tag != is.tag))
         {
@@ -389,7 +405,10 @@ impl Original {
             ));
         }
         if let Some(files) = listed(&changed) {
-            to.warns(&format!("the checkout has other content for {files}"));
+            to.fails(
+                target,
+                &format!("the checkout has other content for {files}: fetch the old host's"),
+            );
         }
     }
 }

@@ -7,11 +7,22 @@ use crate::decide::images::is_same;
 use crate::report::Level;
 use api_types::image::{Declared, DistributionInspect, Image};
 use client::{Error, Result, escape};
+use compose::containers::labels;
 use console::reference::Reference;
 use std::collections::BTreeMap;
 
 /// An image, and its name in a deploy.
 pub(super) struct Wanted(Reference, Image);
+
+/// What a registry has under an image's name.
+#[derive(PartialEq)]
+enum InRegistry {
+    Nothing,
+    /// The image itself, although its tag may have moved on.
+    Same,
+    /// Only another image.
+    Other,
+}
 
 impl Wanted {
     pub(super) fn declared(&self) -> (String, Declared) {
@@ -48,8 +59,18 @@ impl Run<'_> {
                 self.report.add(Level::Note, &object, text);
                 continue;
             };
-            let reference = reference.with_default_tag();
-            if reference.digest.is_some() || self.is_in_registry(&name, &reference, &image).await {
+            let mut reference = reference.with_default_tag();
+            let in_registry = match reference.digest {
+                Some(_) => InRegistry::Same,
+                None => self.in_registry(&name, &reference, &image).await,
+            };
+            // A deploy prefers the registry's image to a copy, unless its files build the image.
+            let mut labels = image.config.iter().flat_map(|it| &it.labels);
+            if in_registry == InRegistry::Other && !labels.any(|it| it.0 == labels::PROJECT) {
+                reference.tag = reference.tag.map(|it| format!("{it}-migrated"));
+                self.copied_as.insert(name.clone(), reference.to_string());
+            }
+            if in_registry == InRegistry::Same {
                 self.session
                     .console
                     .line(format!("{object}: left to its registry"))?;
@@ -79,15 +100,21 @@ impl Run<'_> {
     /// A deploy takes what a tag means in its registry by then. A later major version may not open the data.
     ///
     /// A digest does not show that an image was pulled or pushed: containerd's store gives one to each.
-    async fn is_in_registry(&mut self, name: &str, reference: &Reference, image: &Image) -> bool {
+    async fn in_registry(
+        &mut self,
+        name: &str,
+        reference: &Reference,
+        image: &Image,
+    ) -> InRegistry {
         let pulled = image
             .repo_digests
             .iter()
             .flat_map(|it| Reference::parse(it));
         let pulled = pulled.filter(|it| it.name == reference.name);
         let digests = Vec::from_iter(pulled.filter_map(|it| it.digest));
-        if digests.is_empty() {
-            return false;
+        // Only the default registry's own images have a name without a slash, and those are pulled.
+        if digests.is_empty() && !reference.name.contains('/') {
+            return InRegistry::Nothing;
         }
         let client = &self.session.client;
         let digest_of = async |name: String| {
@@ -96,9 +123,9 @@ impl Run<'_> {
             found.ok().map(|it| it.descriptor.digest)
         };
         match digest_of(reference.to_string()).await {
-            Some(tagged) if digests.contains(&tagged) => return true,
+            Some(tagged) if digests.contains(&tagged) => return InRegistry::Same,
             Some(_) => {}
-            None => return false,
+            None => return InRegistry::Nothing,
         }
         for digest in &digests {
             if digest_of(format!("{}@{digest}", reference.name))
@@ -109,15 +136,10 @@ impl Run<'_> {
                 self.report.add(Level::Step, &format!("image {name}"), format!(
                     "its tag now means another image than the one that wrote the data. To keep that one, write 'image: {reference}@{digest}'"
                 ));
-                return true;
+                return InRegistry::Same;
             }
         }
-        // A deploy prefers the registry's image to a copy.
-        self.report.add(Level::Error, &format!("image {name}"), format!(
-            "its registry has another image under this tag, which a deploy would run, and lacks this one: push it, or recreate its containers with a tag that the registry lacks, such as {}:migrated",
-            reference.name
-        ));
-        true
+        InRegistry::Other
     }
 
     /// Images with the same base go in one archive, which has each layer once.

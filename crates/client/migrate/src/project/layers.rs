@@ -3,13 +3,13 @@
 use super::Run;
 use super::files::quoted;
 use super::layout::{is_up, name_of, service_of};
-use super::old::{Old, is_regular};
-use crate::decide::layer::{Kind, is_database, suspects};
+use super::old::Old;
 use crate::report::{Level, Report};
 use api_types::Timestamp;
 use api_types::container::Summary;
 use api_types::files::FileChange;
 use client::{Error, Result, escape};
+use commands::layer::{Kind, is_database, is_regular, suspects};
 use std::io::Read;
 
 /// The files that a refusal names.

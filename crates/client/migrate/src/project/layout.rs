@@ -99,6 +99,12 @@ pub(super) fn relative(directory: &str, path: &str) -> String {
 }
 
 impl Data {
+    /// Whether a container binds a directory around it for writing.
+    pub(super) fn is_below_bind_of(&self, container: &Summary) -> bool {
+        let mut binds = (container.mounts.iter()).filter(|it| it.rw && it.kind == "bind");
+        matches!(&self.origin, Origin::Path(path) if binds.any(|it| is_within(path, &it.source)))
+    }
+
     /// Whether a container mounts it, or a part of it, for writing.
     pub(super) fn is_written_by(&self, container: &Summary) -> bool {
         let mut mounts = container.mounts.iter().filter(|it| it.rw);

@@ -60,6 +60,8 @@ struct Run<'a> {
     is_rehearsed: bool,
     /// The names of the project's images that now mean others in their registries.
     moved_tags: BTreeSet<String>,
+    /// The images that are copied under another tag, because a registry has another image under theirs.
+    copied_as: api_types::StringMap,
     /// By the names of the volumes.
     seen: BTreeMap<String, witness::Seen>,
     phase: Phase,
@@ -127,6 +129,7 @@ pub(crate) async fn run(session: &mut Session, args: &MigrateArgs, old: &Old) ->
         started: files::started_with(&old.project),
         is_rehearsed: false,
         moved_tags: BTreeSet::new(),
+        copied_as: api_types::StringMap::new(),
         seen: BTreeMap::new(),
         phase: Phase::Preparing,
     };

@@ -8,7 +8,6 @@ use super::layout::{Bind, Data, Origin, Project, is_up, name_of};
 use crate::docker::Docker;
 use crate::{MigrateArgs, survey};
 use api_types::container::{Container, Summary};
-use api_types::files::PathStat;
 use api_types::service::Service;
 use api_types::system::{Info, VersionInfo};
 use client::{Download, Error, Host, Result, escape};
@@ -22,8 +21,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The label of a container that only serves to read files. Its value is the project, with a suffix for `--check`.
 const READER: &str = "starling.migrate.reader";
-/// The bits of Go's `FileMode` that give the kind of a file. None is set for a regular one.
-const KIND_BITS: u32 = 0x8f28_0000;
 
 /// The first major version of Docker whose archives have a directory that cannot be listed, as an empty one.
 const NAMES_DIRECTORIES_SINCE: u32 = 24;
@@ -47,10 +44,6 @@ pub(super) struct Starts(BTreeMap<String, String>, String);
 fn project_of(container: &Summary) -> Option<&str> {
     let is_of_compose = container.labels.contains_key(labels::ONE_OFF);
     is_of_compose.then(|| labels::get(&container.labels, labels::PROJECT))
-}
-
-pub(super) fn is_regular(stat: &PathStat) -> bool {
-    stat.mode & KIND_BITS == 0
 }
 
 impl Old {
@@ -267,7 +260,7 @@ impl Old {
         let (route, at) = self.route(&Origin::Path(bind.source.clone()));
         let stat = self.daemon.stat(&route, &at).await?;
         bind.is_directory = stat.is_directory();
-        bind.modified = is_regular(&stat).then_some(stat.mtime);
+        bind.modified = commands::layer::is_regular(&stat).then_some(stat.mtime);
         Ok(())
     }
 

@@ -177,6 +177,7 @@ impl<'a> Run<'a> {
             let names = names.filter(|it| !it.is_empty() && !newest.contains_key(it));
             let name = image_name(&old.project.name, summary, &details);
             all.push(Original {
+                copied_as: self.copied_as.get(&name).cloned(),
                 tag_has_moved: self.moved_tags.contains(&name),
                 image: name,
                 image_config: image.map(|it| it.config.unwrap_or_default()),

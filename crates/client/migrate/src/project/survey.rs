@@ -130,6 +130,14 @@ impl Run<'_> {
                     "container {} can write to it, and is not a service of the project: stop it, or pass --skip {}",
                     name_of(other), data.name
                 ));
+            } else if let Some(data) = data.iter().find(|it| it.is_below_bind_of(other))
+                && !is_task
+                && !own.iter().any(|it| it.id == other.id)
+            {
+                let name = name_of(other);
+                self.report.refuse(&format!("volume {}", data.name), &format!("{name}:writes"), &format!(
+                    "container {name} can write to a directory around it, and is not a service of the project: stop it"
+                ));
             }
         }
         Ok(revived)

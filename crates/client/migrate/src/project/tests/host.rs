@@ -57,6 +57,7 @@ async fn run(
         started: FileChoice::default(),
         is_rehearsed: false,
         moved_tags: BTreeSet::new(),
+        copied_as: api_types::StringMap::new(),
         seen: BTreeMap::new(),
         phase: Phase::Preparing,
     };
@@ -192,7 +193,7 @@ async fn an_image_is_left_to_a_registry_only_if_that_has_its_digest() {
     for (tagged, has_digest, words) in [
         ("a", true, "left to its registry"),
         ("b", true, "its tag now means another image"),
-        ("b", false, "which a deploy would run"),
+        ("b", false, "image web:latest-migrated: would be copied"),
     ] {
         let swarm = mock::start(move |path| match path {
             "/distribution/web:latest/json" => {

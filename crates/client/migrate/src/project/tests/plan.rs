@@ -101,6 +101,7 @@ impl Case {
             started: FileChoice::default(),
             is_rehearsed: false,
             moved_tags: BTreeSet::new(),
+            copied_as: api_types::StringMap::new(),
             seen: BTreeMap::new(),
             phase: Phase::Preparing,
         };

@@ -35,6 +35,7 @@ fn web() -> Original {
         image: "web:1".into(),
         image_config: Some(parsed(json!({"Env": ["LANG=C"]}))),
         tag_has_moved: false,
+        copied_as: None,
         users: [0, 33]
             .map(|uid| User {
                 uid,
@@ -158,6 +159,15 @@ fn a_tag_that_has_moved_needs_a_digest() {
     old.tag_has_moved = true;
     assert_eq!(compared(&old, &[], &[]), "");
     assert_eq!(compared(&old, &[("~Image", json!("web:1"))], &[]), "image");
+}
+
+#[test]
+fn an_image_that_a_registry_hides_needs_the_name_of_its_copy() {
+    let mut old = web();
+    old.copied_as = Some("web:1-migrated".into());
+    let with = |image: &str| compared(&old, &[("~Image", json!(image))], &[]);
+    assert_eq!(with("web:1"), "image");
+    assert_eq!(with("web:1-migrated"), "");
 }
 
 #[test]

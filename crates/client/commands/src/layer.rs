@@ -1,11 +1,14 @@
 //! Decides which of the files that a container has written outside of its mounts may be data. No I/O.
 
-use api_types::files::FileChange;
+use api_types::files::{FileChange, PATH_STAT_HEADER, PathStat};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The `Kind` of a change that has removed a file.
 const DELETED: u32 = 2;
+/// The bits of Go's `FileMode` that give the kind of a file. None is set for a regular one.
+const KIND_BITS: u32 = 0x8f28_0000;
 
 /// What the engine itself puts into a container.
 const OF_ENGINE: [&str; 8] = [
@@ -78,7 +81,7 @@ const DATABASE_MAGIC: [(usize, &[u8]); 5] = [
 
 /// What the path of a regular file tells. The order is that in which they are examined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// It is data, wherever it is.
     Database,
     /// It may be data.
@@ -120,14 +123,27 @@ fn kind(path: &str) -> Option<Kind> {
     }
 }
 
+/// What the answer to a HEAD of a container's archive says about the path.
+pub fn stat_in(headers: &http::HeaderMap) -> Option<PathStat> {
+    let json = BASE64_STANDARD
+        .decode(headers.get(PATH_STAT_HEADER)?)
+        .ok()?;
+    api_types::from_json(&json).ok()
+}
+
+/// Whether it is a regular file.
+pub fn is_regular(stat: &PathStat) -> bool {
+    stat.mode & KIND_BITS == 0
+}
+
 /// Whether a file that begins with these bytes is a database.
-pub(crate) fn is_database(start: &[u8]) -> bool {
+pub fn is_database(start: &[u8]) -> bool {
     let has = |(at, magic): &(usize, &[u8])| start.get(*at..at + magic.len()) == Some(*magic);
     DATABASE_MAGIC.iter().any(has)
 }
 
 /// The changed paths that may be files of data, the likeliest first. `mounts` are the targets of the container's mounts.
-pub(crate) fn suspects<'a>(changes: &'a [FileChange], mounts: &[&str]) -> Vec<(Kind, &'a str)> {
+pub fn suspects<'a>(changes: &'a [FileChange], mounts: &[&str]) -> Vec<(Kind, &'a str)> {
     let parents = changes.iter().filter_map(|it| it.path.rsplit_once('/'));
     let parents = BTreeSet::from_iter(parents.map(|it| it.0));
     let is_mounted = |path: &str| {
