@@ -30,9 +30,9 @@ RUN false",
         "v more 1 2 kept proxy 99 127.0.0.9 db 0 2048 67108864",
     )?;
     shell.says(
-        r#"$S build -q --target base --build-context more=more --annotation a=b --provenance mode=min --squash --allow '' app 2>said >id
-        grep -c '^WARNING' said"#,
-        "3",
+        r#"$S build -q --target base --build-context more=more --annotation a=b --provenance mode=min --allow '' app 2>said >id
+        grep -c '^WARNING' said; $S build --squash app 2>&1 | grep -c 'would stay in the image'"#,
+        "2 1",
     )?;
     shell.says(
         r#"for flags in --policy=filename=p --sbom=true '-t UPPER' --push '-o type=local' '-o app/a' '-o type=odd' '--add-host x' \

@@ -58,6 +58,7 @@ mod protect_redis;
 mod public_files;
 mod recovering_data;
 mod recovery;
+mod refusals;
 mod registry_credentials;
 mod released;
 mod releases;

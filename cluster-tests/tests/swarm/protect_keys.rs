@@ -83,7 +83,11 @@ fn names_and_settings_behave_as_under_compose() -> Result<()> {
         })
     })?;
     story.step("both hold on another host, and for a renamed service", || {
-        eventually("the standbys", DEADLINE, || sh("starling swarm what-if --strict"))?;
+        let strict = "starling swarm what-if --strict";
+        let refusal = "shop_db has /began outside of its mounts: mount a volume there, or deploy with `--accept db:files`";
+        eventually("the standbys", DEADLINE, || has(&sh(&format!("! {strict}"))?, refusal))?;
+        sh(&format!("{deploy} --accept db:files"))?;
+        eventually("the accepted files", DEADLINE, || sh(strict))?;
         exec("db", "sync /data/names")?;
         let primary = sh("starling service ps -f desired-state=running --format {{.Node}} shop_db")?;
         cluster.host(primary.trim()).crash()?;

@@ -163,7 +163,7 @@ impl Reader<'_> {
         ] {
             fs::write(cluster.dir().join("site").join(name), text + "\n")?;
         }
-        let keys = "mkdir ~/.keys; cd site; mv s3.txt passphrase.txt ~/.keys";
+        let keys = "mkdir ~/.keys; cd site; mv s3.txt token.txt passphrase.txt ~/.keys";
         self.operator.says(keys, &[])?;
         for host in cluster.managers() {
             on(host, "echo 127.0.0.1 registry-1.docker.io >>/etc/hosts")?;

@@ -79,7 +79,7 @@ r#"starling tag busybox shared.invalid/busybox
     };
     let job = |script: &str, user: &str| {
         reader.sh(&format!(
-"unset DOCKER_HOST; export DB_PASSWORD=of-{user}; CLIENT_URL=file://$PWD/client.tar.gz RUNNER_TEMP=$(mktemp -dp $PWD) STACK=pr-7 KEY=$(base64 <{user}.tar)\n{script}"))
+"unset DOCKER_HOST; export DB_PASSWORD=of-{user}; CLIENT_URL=file://$PWD/client.tar.gz RUNNER_TEMP=$(mktemp -dp $PWD) STACK=pr-7 KEY=$(base64 <~/.keys/{user}.tar)\n{script}"))
     };
     let page_of = |stack: &str| {
         reader.sh(&format!(

@@ -183,7 +183,7 @@ fn a_provider_moves_an_address_and_a_name_and_certifies_a_wildcard() -> Result<(
     reader.host = "m2".into();
     build_shop(&reader, "shop", "Welcome")?;
     reader.sh(&format!(
-        "echo {} >token.txt; printf '\\357\\273\\277key-of-the-zone\\r\\n' >dns-token.txt",
+        "mkdir -p ~/.keys; cd ~/.keys; echo {} >token.txt; printf '\\357\\273\\277key-of-the-zone\\r\\n' >dns-token.txt",
         cloud::TOKEN
     ))?;
     reader.stand_in(

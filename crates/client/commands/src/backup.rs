@@ -183,9 +183,11 @@ async fn create(session: &mut Session) -> Result<()> {
 }
 
 async fn change_passphrase(session: &mut Session, file: &std::path::Path) -> Result<()> {
+    let text = read_passphrase(file)?;
     let new = NewPassphrase {
-        passphrase: read_passphrase(file)?.into(),
+        passphrase: text.as_str().into(),
     };
+    let overview: Overview = session.client.get("/volume-backups", &[]).await?;
     session
         .client
         .post("/volume-backups/passphrase", &[], Some(&new))
@@ -193,7 +195,9 @@ async fn change_passphrase(session: &mut Session, file: &std::path::Path) -> Res
         .map_err(unless_older)?;
     session
         .console
-        .line("All backups have the new passphrase. Keep it elsewhere: a restore needs it.")
+        .line("All backups have the new passphrase. Keep it elsewhere: a restore needs it.")?;
+    (overview.target.iter())
+        .try_for_each(|it| crate::swarm::setup::passphrase::replace(session, it, &text))
 }
 
 async fn show(session: &mut Session, format: Option<&str>) -> Result<()> {

@@ -14,7 +14,7 @@ pub struct BackFlags {
     /// Return only the image, command, working directory and health check. Volumes, secrets and all else stay as they are now
     #[arg(long)]
     pub code_only: bool,
-    /// Do not ask on a terminal before a volume or a secret is switched
+    /// Do not ask before a volume or a secret is switched. Without a terminal, a switch of volumes needs this
     #[arg(short, long)]
     pub yes: bool,
 }
@@ -25,7 +25,7 @@ impl BackFlags {
         self.code_only.then_some(("codeOnly", "1"))
     }
 
-    /// Whether a person would be asked about a switch. A script never is.
+    /// Whether a person would be asked about a switch.
     pub fn asks(&self, session: &Session) -> bool {
         !self.yes && session.console.terminal && std::io::stdin().is_terminal()
     }
@@ -41,8 +41,24 @@ impl BackFlags {
         }
     }
 
-    /// Fails if there are `switches`, and the person who is asked declines them.
-    pub fn confirm(&self, session: &mut Session, switches: &[String]) -> Result<()> {
+    /// Fails if there are `switches`, and the person who is asked declines them. A script has declined if one of the
+    /// `differences` gives a path another volume.
+    pub fn confirm<'a>(
+        &self,
+        session: &mut Session,
+        switches: &[String],
+        mut differences: impl Iterator<Item = &'a Difference>,
+    ) -> Result<()> {
+        if !self.yes && !self.asks(session) && differences.any(switches_volume) {
+            return Err(Error::Failed(format!(
+                "this rollback would switch volumes, and nothing was changed:\n{}Add --code-only to keep the present volumes, or --yes to switch.",
+                String::from_iter(
+                    switches
+                        .iter()
+                        .map(|it| format!("  {}\n", notation::text::printable(it)))
+                )
+            )));
+        }
         if switches.is_empty() || !self.asks(session) {
             return Ok(());
         }
@@ -53,6 +69,16 @@ impl BackFlags {
             false => Err(Error::Failed("nothing was changed".into())),
         }
     }
+}
+
+/// Whether a path has a volume or a bind before the change, and another one after it.
+fn switches_volume(difference: &Difference) -> bool {
+    let [old, new] =
+        [&difference.old, &difference.new].map(|it| it.as_array().into_iter().flatten());
+    let mut named = old.filter(|it| it["Source"].is_string() && it["Target"].is_string());
+    named.any(|was| {
+        (new.clone()).any(|is| is["Target"] == was["Target"] && is["Source"] != was["Source"])
+    })
 }
 
 /// A line for each switch of a volume or a secret.
@@ -130,6 +156,21 @@ mod tests {
             line(json!(["a"]), json!(["a", long])),
             format!(r#"+ P: ["{long}"]"#)
         );
+    }
+
+    #[test]
+    fn only_another_source_at_the_same_path_is_a_switch_of_volumes() {
+        let mounts = |source: &str, target: &str| json!([{"Source": source, "Target": target}]);
+        for (new, is_switch) in [
+            (mounts("pg16", "/data"), true),
+            (json!([{"Target": "/data"}]), true),
+            (mounts("pg17", "/other"), false),
+            (mounts("pg17", "/data"), false),
+            (Value::Null, false),
+        ] {
+            let difference = Difference::of("C.Mounts", mounts("pg17", "/data"), new);
+            assert_eq!(switches_volume(&difference), is_switch, "{difference:?}");
+        }
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Keeps the keys of the backups out of projects. A deploy may upload any file of a project or copy it into an image, and
-//! whoever has the keys can become root on every host.
+//! Keeps keys out of projects. A deploy may upload any file of a project or copy it into an image, and whoever has the keys
+//! of the backups can become root on every host.
 
 use client::{Error, Result};
 use std::os::unix::fs::PermissionsExt;

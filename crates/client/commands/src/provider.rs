@@ -25,7 +25,7 @@ The leader calls a provider's API to move floating addresses, to point names at 
 certificates by DNS-01.
 
 Examples:
-  starling provider set cloud --template hetzner --token-file token.txt
+  starling provider set cloud --template hetzner --token-file ~/.keys/token.txt
   starling address add 203.0.113.7/32 --provider cloud
   starling provider test cloud";
 
@@ -51,7 +51,7 @@ The token is stored like a secret, and is never shown again. An existing provide
 --zone and --record replace their lists, and an empty value clears one. A record that exists is overwritten.
 
 Examples:
-  starling provider set dns --template cloudflare --token-file token.txt \\
+  starling provider set dns --template cloudflare --token-file ~/.keys/token.txt \\
     --zone example.com
   starling provider set dns --record shop.example.com";
 
@@ -166,6 +166,9 @@ async fn set(session: &mut Session, args: &SetArgs) -> Result<()> {
             .as_ref()
             .map(|all| Vec::from_iter(all.iter().filter(|it| !it.is_empty()).cloned()))
     };
+    if let Some(file) = &args.token_file {
+        crate::key_files::ensure_outside("--token-file", file.as_ref())?;
+    }
     let token = args
         .token_file
         .as_deref()

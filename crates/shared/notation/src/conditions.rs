@@ -1,4 +1,4 @@
-//! What a service of a protected stack can lose although it is protected. A deploy asks about each condition once.
+//! What a service of a stack can lose or expose. A deploy asks about each condition once.
 
 use std::collections::BTreeMap;
 
@@ -20,17 +20,41 @@ pub enum Condition {
     HostDirectory,
     /// It shares a socket with a service that may run on another host.
     SharedSocket,
+    /// It writes to a network share, and its replacement may start while it still runs on a host that is cut off.
+    SharedWriter,
+    /// Several hosts have files in one of its volumes, which thus gets no claim.
+    SplitVolume,
+    /// Its file asks for another runtime, or for a command before it stops.
+    IgnoredKeys,
+    /// Its tasks may write files outside of their mounts.
+    Files,
+    /// Its `env_file` is not the file that `--env-file` names.
+    OtherVariables,
+    /// A port that it serves with HTTPS is also public without TLS.
+    PlainPort,
+    /// Its routes come from labels that Traefik may not have served.
+    TraefikRoute,
+    /// One of its networks is not internal or not encrypted, although the file says so.
+    OpenNetwork,
 }
 
 impl Condition {
     /// All of them.
-    pub const ALL: [Condition; 6] = [
+    pub const ALL: [Condition; 14] = [
         Condition::UnsavedWrites,
         Condition::Cache,
         Condition::UnreadImage,
         Condition::AnonymousVolumes,
         Condition::HostDirectory,
         Condition::SharedSocket,
+        Condition::SharedWriter,
+        Condition::SplitVolume,
+        Condition::IgnoredKeys,
+        Condition::Files,
+        Condition::OtherVariables,
+        Condition::PlainPort,
+        Condition::TraefikRoute,
+        Condition::OpenNetwork,
     ];
 
     /// Its name in the label, and after the service's in `--accept`.
@@ -42,6 +66,14 @@ impl Condition {
             Condition::AnonymousVolumes => "anonymous-volumes",
             Condition::HostDirectory => "host-directory",
             Condition::SharedSocket => "shared-socket",
+            Condition::SharedWriter => "shared-writer",
+            Condition::SplitVolume => "split-volume",
+            Condition::IgnoredKeys => "ignored-keys",
+            Condition::Files => "files",
+            Condition::OtherVariables => "other-variables",
+            Condition::PlainPort => "plain-port",
+            Condition::TraefikRoute => "traefik-route",
+            Condition::OpenNetwork => "open-network",
         }
     }
 

@@ -206,7 +206,7 @@ kinds! {
         "that host has it";
     HostFiles "host-files" "volumes" "A service writes to a bind mount or a device, whose files do not follow it to another host"
         "the mount is a named volume, read-only, shared or disposable";
-    AcceptedRisk "accepted-risk" "volumes" "A service can lose writes although it has standbys. That is a note once it is [accepted](protect.md#accepted-risks)"
+    AcceptedRisk "accepted-risk" "volumes" "A service can lose writes although it has standbys, or is more open than its file says. That is a note once it is [accepted](protect.md#accepted-risks)"
         "its cause is removed";
     VolumeAnonymous "volume-anonymous" "volumes" "A service writes to an anonymous volume, which each new task gets empty"
         "the mount is a named volume, a tmpfs or disposable";

@@ -241,6 +241,11 @@ impl BuildArgs {
     }
 
     fn reject_unsupported(&self) -> Result<()> {
+        if self.squash {
+            return Err(Error::usage(
+                "--squash is not supported, and deleted files would stay in the image: end the Dockerfile with `FROM scratch` and `COPY --from=STAGE / /`",
+            ));
+        }
         if !self.policy.iter().all(|it| is_off(it)) {
             return Err(Error::usage("--policy is not supported: remove the flag"));
         }
@@ -257,10 +262,6 @@ impl BuildArgs {
         let attestations = self.provenance.iter().chain(&self.attest);
         let isolation = self.isolation.as_deref();
         let ignored = [
-            (
-                self.squash,
-                "--squash is ignored, so deleted files stay in the image: end with FROM scratch and COPY --from=STAGE / /",
-            ),
             (
                 !self.security_opt.is_empty(),
                 "--security-opt is ignored: use RUN --security=insecure with --allow security.insecure",

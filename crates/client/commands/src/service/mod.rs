@@ -29,6 +29,7 @@ pub use create::CreateArgs;
 pub use logs::{LogFlags, LogsArgs, logs_of_removed};
 pub use merged_logs::{NewServices, logs_of_all};
 pub use promote::PromoteArgs;
+pub(crate) use reach::unmounted_data;
 pub use reach::{ReachCommand, has_no_file};
 pub use revisions::{HistoryArgs, RollbackArgs, revision_cells};
 pub use running::{RebalanceArgs, RestartArgs, RunArgs};

@@ -98,9 +98,7 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
     }
     let mut plan = DryRunPlan::default();
     // Docker, which has no history, would ignore the parameter of the dry run, and roll back.
-    if (args.back.code_only || args.back.asks(session))
-        && read(session, &args.service).await.is_ok()
-    {
+    if (args.back.code_only || !args.back.yes) && read(session, &args.service).await.is_ok() {
         plan = plan_in(&update::post(session, &service, &trial).await?);
     }
     args.back.ensure_understood(plan.code_only)?;
@@ -116,7 +114,8 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
     } else if !args.quiet {
         print_target(session, args).await;
     }
-    args.back.confirm(session, &plan.switches)?;
+    args.back
+        .confirm(session, &plan.switches, plan.diff.iter())?;
     update::write(session, &service, &query).await?;
     session.console.line(&args.service)?;
     if args.detach == Some(true) {

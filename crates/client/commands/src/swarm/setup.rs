@@ -2,7 +2,7 @@
 //! settings, so that an old command line cannot undo a later change.
 
 mod earlier;
-mod passphrase;
+pub(crate) mod passphrase;
 mod restore;
 
 use super::backup::s3::{self, S3Flags};

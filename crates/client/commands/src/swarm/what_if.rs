@@ -21,7 +21,8 @@ pub struct WhatIfArgs {
     /// Node name or ID (default: each node that is not down)
     #[arg(value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     node: Option<String>,
-    /// Exit with code 3 unless the swarm would recover by itself from each loss
+    /// Exit with code 3 unless the swarm would recover by itself from each loss, and protected services have no files
+    /// outside of their mounts
     #[arg(long)]
     strict: bool,
     /// Format the output: 'json', or a Go TEMPLATE such as '{{len .Hosts}}'
@@ -74,9 +75,18 @@ pub(super) async fn run(session: &mut Session, args: &WhatIfArgs) -> Result<()> 
             failing.join(" or ")
         )));
     }
-    match args.strict && answer.unexamined > 0 {
-        true => Err(Error::WouldFail("some hosts were not examined".into())),
-        false => Ok(()),
+    if !args.strict {
+        return Ok(());
+    }
+    if answer.unexamined > 0 {
+        return Err(Error::WouldFail("some hosts were not examined".into()));
+    }
+    match crate::service::unmounted_data(session).await? {
+        lines if lines.is_empty() => Ok(()),
+        lines => Err(Error::WouldFail(format!(
+            "a lost host could take files along that nothing protects:\n  {}",
+            lines.join("\n  ")
+        ))),
     }
 }
 

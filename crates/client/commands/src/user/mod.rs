@@ -22,7 +22,7 @@ Roles:
 
 Example:
   starling swarm update --api-port 2376
-  starling user create ci --role deployer --stack shop --output ci.tar
+  starling user create ci --role deployer --stack shop --output ~/.keys/ci.tar
   docker context import prod ci.tar";
 
 const LAYOUT: Layout = Layout {

@@ -71,7 +71,16 @@ impl Inputs {
             expand(text, &look_up, location, &mut Vec::new())
         };
         let whole = without("");
-        for name in names.take() {
+        let is_blank = |text: &String| match path {
+            ["services", _, "ports", .., "host_ip"] => text.is_empty(),
+            ["services", _, "ports", ..] => text.starts_with(':') && text.matches(':').count() > 1,
+            _ => false,
+        };
+        let used = names.take();
+        if let Some(name) = used.first().filter(|_| whole.as_ref().is_ok_and(is_blank)) {
+            self.blank_addresses.insert(path[1].into(), name.clone());
+        }
+        for name in used {
             let has_effect = without(&name) != whole;
             self.note(options, path, (&name, variables.get(&name)), has_effect);
         }

@@ -101,7 +101,7 @@ impl Loader<'_> {
     }
 
     /// `--env-file` replaces `.env` only for interpolation, so staging's tasks would get the passwords of production.
-    fn warn_of_other_variables(&mut self, path: &str, files: &[EnvFile]) {
+    fn find_other_env_files(&mut self, service: &str, files: &[EnvFile]) {
         let given = self.given_or(&self.options.env_files, "COMPOSE_ENV_FILES", ",");
         let files = Vec::from_iter(
             files
@@ -115,10 +115,8 @@ impl Loader<'_> {
         for file in &files {
             let name = file.rsplit('/').next().unwrap_or_default();
             if name.starts_with(".env") && matches!(self.files.read(file), Ok(Some(_))) {
-                let given = given.join(", ");
-                Remarks::new(path, &mut self.warnings).warn("env_file", format!(
-                    "its tasks still get the variables of {name}, not those of {given}: write `env_file: ${{ENV_FILE:-{name}}}`, and set ENV_FILE in {given}"
-                ));
+                let files = (name.to_owned(), given.join(", "));
+                self.project.other_env_files.insert(service.into(), files);
             }
         }
     }
@@ -128,7 +126,7 @@ impl Loader<'_> {
         let path = format!("services.{name}");
         let env_files: Vec<EnvFile> = read_key(node, &path, "env_file", Plain)?;
         let label_files: Vec<String> = read_key(node, &path, "label_file", Plain)?;
-        self.warn_of_other_variables(&path, &env_files);
+        self.find_other_env_files(name, &env_files);
         let Some(service) = self.project.services.get_mut(name) else {
             return Ok(());
         };

@@ -19,6 +19,8 @@ pub struct Inputs {
     pub env_files: BTreeMap<String, EnvFileUse>,
     /// The variables of the running stack that this client lacks.
     pub missing: Vec<Missing>,
+    /// The services with a port whose address is a variable that is not set, each with that variable.
+    pub blank_addresses: Texts,
     /// The override file that Compose would read, although no flag names it.
     pub unread_override: Option<String>,
     /// The client's working directory.

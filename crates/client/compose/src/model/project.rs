@@ -39,6 +39,8 @@ pub struct Project {
     pub relative_binds: Texts,
     /// In a stack, each service's `network_mode` as it was written.
     pub network_modes: Texts,
+    /// In a stack, the services that read a file such as `.env` although `--env-file` names others: that file, and those.
+    pub other_env_files: BTreeMap<String, (String, String)>,
     /// In a protected stack, what it takes from the client.
     pub inputs: Inputs,
     /// The top-level extensions.

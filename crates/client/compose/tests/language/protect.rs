@@ -13,6 +13,7 @@ mod later_sources;
 mod later_variables;
 mod later_ways;
 mod pre_start;
+mod risks;
 mod routes;
 mod stores;
 mod story;
@@ -310,7 +311,11 @@ fn what_cannot_be_protected_or_cannot_work_is_refused_with_a_cure() {
     let mut swarm = Swarm::with(&[]);
     let refusal = swarm.deploy(&needs_no_claim, "--protect").unwrap_err();
     has(&refusal, "`starling.mounts.shared: /files`");
-    (swarm.deploy(&needs_no_claim, "--protect --accept=db:host-directory")).unwrap();
+    (swarm.deploy(
+        &needs_no_claim,
+        "--protect --accept=db:host-directory --accept=db:shared-writer",
+    ))
+    .unwrap();
 }
 
 #[test]
@@ -368,22 +373,6 @@ fn distant_hosts_get_rounds_but_no_measurement_takes_sync_away() {
     assert!(!swarm.said.contains("not in force"), "{}", swarm.said);
     swarm.facts.swarm.has_claims = false;
     has(&swarm.deploy(&db, "").unwrap_err(), "--volume-claims");
-}
-
-#[test]
-fn a_deploy_warns_if_no_two_hosts_have_room_for_its_synchronous_volumes() {
-    let db = service("db", "named:/d");
-    for (room, flags, warns) in [
-        (0, "--protect", true),
-        (1, "--protect", false),
-        (0, "--protect=rounds", false),
-    ] {
-        let mut swarm = Swarm::with(&[]);
-        swarm.facts.swarm.sync_room = Some(room);
-        swarm.deploy(&db, flags).unwrap();
-        let said = &swarm.said;
-        assert_eq!(said.contains("they get no standbys"), warns, "{said}");
-    }
 }
 
 #[test]

@@ -209,9 +209,11 @@ impl ProjectContext {
             let about = format!("services.{name}.labels");
             match commands::volume::backup::check_labels(&self.client, &labels).await {
                 Ok(true) => {}
-                Ok(false) => self.progress.warn(format!(
-                    "{about}: no backups are made: they need starling 0.4.0 or later"
-                )),
+                Ok(false) => {
+                    return Err(Error::Failed(format!(
+                        "{about}: this daemon makes no backups"
+                    )));
+                }
                 Err(Error::Api { message, .. }) => {
                     return Err(Error::Failed(format!("{about}: {message}")));
                 }

@@ -34,6 +34,13 @@ pub(super) fn written<'a, 'c>(
     mounts.map(|it| (&it.source, own(&it.source))).collect()
 }
 
+/// Whether a service keeps more than a cache in a volume.
+pub(super) fn has_data(spec: &ServiceSpec, volume: &str) -> bool {
+    let containers = spec.task_template.container_spec.iter();
+    let mut mounts = containers.flat_map(|it| &it.mounts);
+    mounts.any(|it| it.source == volume && stack::protect::has_data(spec, it))
+}
+
 /// Fails if the files would mount a volume in place of the copy that `stack restore --as` has made of it.
 pub(super) async fn ensure_restored_are_used(
     session: &Session,
@@ -52,9 +59,10 @@ pub(super) async fn ensure_restored_are_used(
     stack::ensure_restored_are_used(stack, &named, &claims).map_err(crate::project::invalid)
 }
 
-/// Backs up the claimed volumes to which the services write before or after the deploy, and warns of the other ones.
+/// Backs up the claimed volumes to which the services write before or after the deploy. Fails for another one that has data.
 pub(super) async fn volumes_of(
     session: &mut Session,
+    args: &super::DeployArgs,
     before: &[&ServiceSpec],
     after: &[ServiceSpec],
 ) -> Result<()> {
@@ -66,21 +74,22 @@ pub(super) async fn volumes_of(
         .chain(after.iter().map(|it| (it, false)));
     for (spec, is_in_use) in specs {
         for (source, own) in written(spec, &claims) {
-            if own.is_empty() {
+            if own.is_empty() && has_data(spec, source) {
                 unclaimed.entry(source).or_insert(is_in_use);
             }
             volumes.extend(own.into_iter().map(|claim| claim.volume.clone()));
         }
     }
     for (volume, is_in_use) in unclaimed {
-        let why = if is_in_use {
-            "this stack has no claim of it"
-        } else {
-            "it is new to this stack"
-        };
-        session.console.line_err(format!(
-            "WARNING: volume {volume} is not backed up, because {why}"
-        ));
+        if !is_in_use {
+            session.console.line_err(format!(
+                "WARNING: volume {volume} is not backed up, because it is new to this stack"
+            ));
+        } else if !args.protect.accepts(&format!("{volume}:no-backup")) {
+            return Err(Error::Failed(format!(
+                "no service was changed, because volume {volume} has no claim, and so cannot be backed up: see 'starling swarm doctor', or accept that with `--accept {volume}:no-backup`"
+            )));
+        }
     }
     match create::back_up(session, &Vec::from_iter(volumes), false).await {
         Err(Error::Detached) => {

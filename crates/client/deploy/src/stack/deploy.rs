@@ -281,17 +281,18 @@ async fn prepare(
             Some(name) => (session.console).line_err(format!(
                 "WARNING: --backup is ignored, because stack {name} is disposable"
             )),
-            None => super::backup::volumes_of(session, &before, &stack.services).await?,
+            None => super::backup::volumes_of(session, args, &before, &stack.services).await?,
         }
     }
     create_shared(session, &mut survey).await?;
-    let record = report.record.and_then(|record| {
-        let record = stack::protect::completed(record, &stack.name, &survey.found);
-        if record.is_none() {
-            session.console.warn("WARNING: the stack has too many variables and mounts for a record, so the next deploy is compared with an earlier one, if any");
-        }
-        record
-    });
+    let has_record = report.record.is_some();
+    let record =
+        (report.record).and_then(|it| stack::protect::completed(it, &stack.name, &survey.found));
+    if has_record && record.is_none() && !args.protect.accepts(protect::UNRECORDED) {
+        return Err(protect::unrecorded(
+            "the stack has too many variables and mounts for a record",
+        ));
+    }
     Ok(Some(Prepared {
         stack: own,
         survey,

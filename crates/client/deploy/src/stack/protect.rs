@@ -24,6 +24,9 @@ use crate::project::{self, invalid};
 /// The characters of the services that a row of the table names, so that it fits a terminal.
 const MAX_NAMED_CHARS: usize = 30;
 
+/// The name by which `--accept` lets a protected stack go without a record.
+pub(super) const UNRECORDED: &str = "unrecorded";
+
 // The flags that adapt a file for one host to a swarm.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Flags {
@@ -62,13 +65,17 @@ pub(super) struct Flags {
     /// With --protect: if this checkout lacks that variable, file of variables or upload, keep what the swarm has
     #[arg(long, value_name = "NAME")]
     pub(super) keep: Vec<String>,
-    /// With --protect: accept the loss or the risk of this name, for which a deploy was refused. The stack
+    /// Accept the loss or the risk of this name, for which a deploy was refused. The stack
     /// remembers a risk, but not a loss
     #[arg(long, value_name = "NAME")]
     pub(super) accept: Vec<String>,
 }
 
 impl Flags {
+    pub(super) fn accepts(&self, name: &str) -> bool {
+        self.accept.iter().any(|it| it == name)
+    }
+
     /// Whether the stack is protected, before its files are read.
     pub(super) fn is_on(&self, deployed: &[Service]) -> bool {
         let is_protected = |it: &Service| it.spec.labels.contains_key(protect::PROTECTED);
@@ -230,6 +237,10 @@ pub(super) async fn apply(
         let info: Info = session.client.get("/info", &[]).await?;
         facts.remaps_users = info.security_options.iter().any(|it| it == "name=userns");
     }
+    let mut networks = stack.networks.iter().map(|it| &it.request);
+    if networks.any(|it| it.internal || !it.options.is_empty()) {
+        facts.networks = session.client.get("/networks", &[]).await?;
+    }
     let needs_ports =
         options.traefik_routes == Some(true) || options.https.iter().any(Https::lacks_port);
     if options.mode.is_some() || needs_ports {
@@ -277,6 +288,10 @@ pub(super) async fn apply(
             });
         }
     } else {
+        let risks = protect::ask(stack, project, options, &facts);
+        if !risks.is_empty() {
+            return Err(refused(&[], &risks));
+        }
         protect::ensure_none_is_dropped(project, stack, deployed).map_err(invalid)?;
         if deployed.is_empty() && !is_declined {
             // An older daemon has no such volumes.
@@ -298,6 +313,13 @@ pub(super) async fn apply(
     project::warn(session, &found);
     report.decisions.extend(routes);
     Ok(report)
+}
+
+/// The refusal of a deploy whose record cannot be stored.
+pub(super) fn unrecorded(why: &str) -> Error {
+    Error::Failed(format!(
+        "{why}, so a later deploy that loses a variable or a mount would not be refused. No service was changed: split the stack, or accept that with `--accept {UNRECORDED}`"
+    ))
 }
 
 pub(super) fn refused(refusals: &[Warning], losses: &[Loss]) -> Error {

@@ -17,7 +17,7 @@ use compose::stack::NAMESPACE;
 use console::past::Past;
 use console::session::{Session, object};
 
-use super::backup::written;
+use super::backup::{has_data, written};
 use super::history;
 
 /// Flags of `stack restore`.
@@ -155,7 +155,7 @@ pub(super) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()>
             "no service of stack {stack} wrote to a volume {name} at that time"
         )));
     }
-    let mut chosen = Vec::new();
+    let (mut chosen, mut unsaved) = (Vec::new(), Vec::new());
     for (volume, claim) in volumes {
         let is_asked = args.volumes.iter().any(|name| is_named(volume, name));
         let state = claim.and_then(|it| it.backups.as_ref());
@@ -169,15 +169,24 @@ pub(super) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()>
                     "volume {volume} has no claim, and so no backups"
                 )));
             }
-            _ => (session.console).line_err(format!(
-                "WARNING: volume {volume} is not restored, because it has no backups"
-            )),
+            _ => unsaved.push(volume),
         }
     }
     if chosen.is_empty() {
         return Err(Error::Failed(format!(
             "stack {stack} has no volume with backups: see 'starling volume backup ls'"
         )));
+    }
+    for volume in unsaved {
+        if args.other.is_none() && services.iter().any(|it| has_data(&it.spec, volume)) {
+            let others = Vec::from_iter(chosen.iter().map(|it| short(&it.volume))).join(" ");
+            return Err(Error::Failed(format!(
+                "volume {volume} has no backups, so it would keep newer data than the others. To restore only those, name them after the stack: {others}"
+            )));
+        }
+        (session.console).line_err(format!(
+            "WARNING: volume {volume} is not restored, because it has no backups"
+        ));
     }
     if then.is_none()
         && history

@@ -76,21 +76,25 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
     let mut query = Vec::from_iter(to.as_deref().map(|it| ("to", it)));
     query.extend(back.query());
     let mut answer = StackRollbackResponse::default();
-    if args.dry_run || back.code_only || back.asks(session) {
+    if args.dry_run || back.code_only || !back.yes {
         let trial = [&query[..], &[DRY_RUN]].concat();
         answer = args.send(session, "/rollback", &last, &trial).await?;
         back.ensure_understood(answer.code_only)?;
     }
     let tried = history::switches(&answer.services);
     if !args.dry_run {
-        back.confirm(session, &tried)?;
+        back.confirm(
+            session,
+            &tried,
+            answer.services.iter().flat_map(|it| &it.diff),
+        )?;
         answer = args.send(session, "/rollback", &last, &query).await?;
     }
     let part = if back.code_only { "the code of " } else { "" };
     let what = format!("{part}stack {} to revision {}", args.stack, answer.to);
     let mut text = history::changes(&answer.services, args.dry_run);
     let switches = history::switches(&answer.services);
-    if args.dry_run || switches != tried {
+    if args.dry_run || !back.asks(session) || switches != tried {
         text += &warnings(&switches);
     }
     text.extend(answer.notes.iter().map(|it| format!("Note: {it}\n")));

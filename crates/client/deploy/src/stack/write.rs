@@ -6,11 +6,13 @@ use api_types::service::{ServiceSpec, ServiceUpdateResponse};
 use api_types::stack::{StackDeployRequest, StackDeployResponse, StackServiceWrite, StackSource};
 use api_types::stack_record::StackRecord;
 use api_types::starling::DryRunPlan;
+use api_types::starling::KNOWN_LABELS;
 use api_types::swarm_images::{BUILT_IMAGE, IMAGE_ID, ImageNote, RESOLVE_IMAGE};
 use compose::stack::{self, DeployPlan, IMAGE, Stack, Step};
 use notation::reason::ImageReason;
 use serde::de::DeserializeOwned;
 
+use super::protect::{UNRECORDED, unrecorded};
 use super::survey::Survey;
 use super::trial::Outcomes;
 use super::{DeployArgs, about, history, remove};
@@ -226,6 +228,9 @@ async fn record(
             "no service was changed, and this deploy works only without --atomic: {why}"
         )));
     }
+    if request.record.is_some() && !args.protect.accepts(UNRECORDED) {
+        return Err(unrecorded(&why));
+    }
     session.console.line_err(format!(
         "WARNING: this deploy is not recorded in the history: {why}"
     ));
@@ -245,7 +250,13 @@ pub(super) async fn send<T: DeserializeOwned>(
     }
     let resolves = args.follows_tags().then_some((RESOLVE_IMAGE, "1"));
     let built = survey.builds.id_for(spec).map(|id| (BUILT_IMAGE, id));
-    let query: &[(&str, &str)] = &[query, resolves.as_slice(), built.as_slice()].concat();
+    let query: &[(&str, &str)] = &[
+        query,
+        &[(KNOWN_LABELS, "1")],
+        resolves.as_slice(),
+        built.as_slice(),
+    ]
+    .concat();
     let answer = match survey.found.service(&spec.name) {
         None => {
             session

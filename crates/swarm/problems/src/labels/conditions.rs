@@ -1,4 +1,4 @@
-//! What a service with standbys can lose nevertheless. A deploy with `--protect` has asked about each of these.
+//! What a service can lose or expose although a deploy has checked it. That deploy has asked about each of these.
 
 use crate::Kind;
 use model::Service;
@@ -33,6 +33,14 @@ pub(super) fn of_service(service: &Service) -> Option<Problem> {
             Condition::AnonymousVolumes => "each of its new tasks gets empty anonymous volumes",
             Condition::HostDirectory => "one of its volumes is a directory of its host",
             Condition::SharedSocket => "it shares a socket with tasks that may run elsewhere",
+            Condition::SharedWriter => "a replaced task may still write to its network share",
+            Condition::SplitVolume => "one of its volumes was split over several hosts",
+            Condition::IgnoredKeys => "its runtime or pre_stop is ignored",
+            Condition::Files => "each of its new tasks loses the files outside of its mounts",
+            Condition::OtherVariables => "its env_file may be that of another environment",
+            Condition::PlainPort => "a port that it serves with HTTPS is also open without TLS",
+            Condition::TraefikRoute => "it has routes although it lacks traefik.enable",
+            Condition::OpenNetwork => "one of its networks is more open than its file says",
         }));
     }
     (!all.is_empty()).then(|| {

@@ -5,8 +5,10 @@ mod files;
 mod one_off;
 mod port_forward;
 mod target;
+mod unmounted;
 
 pub use files::has_no_file;
+pub(crate) use unmounted::unmounted_data;
 
 use crate::container::attach::{self, AttachFlags};
 use crate::container::copy::{CopyEndpoint, CopyFlags, copy_in, copy_out};

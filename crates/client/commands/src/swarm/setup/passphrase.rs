@@ -3,6 +3,7 @@
 
 use crate::key_files::would_be_inside;
 use crate::volume::backup::target::read_passphrase;
+use api_types::volume_backup::Target;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use client::{Error, Result};
@@ -71,6 +72,25 @@ pub(super) async fn obtain(
     Ok((text, Some(file)))
 }
 
+/// Follows a change of the destination's passphrase, if this client has generated the former one. A restore would take that.
+pub(crate) fn replace(session: &mut Session, target: &Target, text: &str) -> Result<()> {
+    let place = super::place(target);
+    let Some(file) = session.config.as_deref().map(|it| file(it, &place)) else {
+        return Ok(());
+    };
+    let failed = || {
+        Error::file(format!(
+            "{} still has the former passphrase",
+            file.display()
+        ))
+    };
+    if !disk::exists(&file).map_err(failed())? {
+        return Ok(());
+    }
+    (disk::replace(&file, disk::PRIVATE).write(format!("{text}\n"))).map_err(failed())?;
+    remind(session, &file)
+}
+
 /// Names the file again, because the passphrase has left the screen by the end of the command.
 pub(super) fn remind(session: &mut Session, file: &Path) -> Result<()> {
     let text = format!("The passphrase is in {}.", file.display());
@@ -108,6 +128,12 @@ mod tests {
         assert_eq!((first.0.len(), mode.mode() & 0o777), (32, 0o600));
         assert_eq!(get("/a", false).await.unwrap(), first);
         assert_ne!(get("/b", true).await.unwrap().0, first.0);
+        let target = Target {
+            destination: "/a/".into(),
+            ..Target::default()
+        };
+        replace(&mut session(home.path(), false), &target, "changed").unwrap();
+        assert_eq!(get("/a", false).await.unwrap().0, "changed");
         std::fs::write(home.path().join("compose.yaml"), "").unwrap();
         let refusal = get("/c", true).await.unwrap_err().to_string();
         assert!(refusal.contains("outside of a project"), "{refusal}");

@@ -118,6 +118,11 @@ impl Merger<'_> {
                 // With the same target, the merge replaces it in its place.
                 return later().any(|new| is_same(old, new, &[published, address, protocol, target]));
             }
+            // No host can open a port both on all addresses and on one, and the later file may be meant to close it.
+            let is_open = |it: &Node| or(it, "host_ip", "0.0.0.0") == "0.0.0.0";
+            if is_fixed && is_open(old) && later().any(|new| is_same(old, new, &[published, protocol])) {
+                return false;
+            }
             if let Some(new) = later().find(|new| old.has("target") && is_same(old, new, &[published])) {
                 let why = format!(
                     "the port at {} is published too, where Docker's stacks drop it: `!override` replaces the list",

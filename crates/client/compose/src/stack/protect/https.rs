@@ -227,6 +227,18 @@ fn published(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
     ports.filter(|it| it.protocol == "tcp")
 }
 
+/// The public ports of a service that lead to a port which `--https` serves.
+pub(super) fn plain_ports(spec: &ServiceSpec) -> Vec<u32> {
+    let names = spec.labels.get(REMEMBERED).into_iter();
+    let names = names.flat_map(|it| it.split(','));
+    let routed =
+        Vec::from_iter(names.filter_map(|it| Https::parse(&format!("service={it}")).ok()?.port));
+    let open = published(spec).filter(|it| !is_local(it) && routed.contains(&it.target_port));
+    open.map(|it| it.published_port)
+        .filter(|it| *it != 0)
+        .collect()
+}
+
 fn is_of_routers(port: &PortConfig) -> bool {
     port.protocol == "tcp" && ROUTER_PORTS.contains(&port.published_port)
 }

@@ -2,9 +2,10 @@
 
 use api_types::service::{ReplicatedService, ServiceMode, ServiceSpec};
 use api_types::task::RestartPolicy;
+use notation::conditions::Condition;
 use notation::mounts::{ARCHIVE_MODE, WRITABLE_UPLOADS_LABEL};
 
-use super::{Work, addresses, container, host_names, is_job, key_of, mounts, ports};
+use super::{Loss, Work, addresses, container, host_names, is_job, key_of, mounts, ports};
 use crate::stack::Stack;
 
 /// The fields that a swarm's templates have. A text with one of them was written for a swarm.
@@ -14,10 +15,14 @@ const TEMPLATE_FIELDS: [&str; 9] = [
     ".Node.ID", ".Node.Hostname", ".Node.Platform",
 ];
 
+/// The runtimes that isolate no better than ours.
+const PLAIN_RUNTIMES: [&str; 4] = ["", "runc", "io.containerd.runc.v2", "nvidia"];
+
 pub(super) fn adapt(work: &mut Work<'_>, stack: &mut Stack) {
     addresses::check_file(work, stack);
     for spec in &mut stack.services {
         refuse(work, spec);
+        ask(work, spec);
         ports::keep_private(work, spec);
         keep_mode(work, spec);
         // Compose does not restart it at all. After a success it is done, but a failure must not end a site.
@@ -136,5 +141,42 @@ fn refuse(work: &mut Work<'_>, spec: &ServiceSpec) {
     if !service.post_start.is_empty() {
         let why = "tasks have no hooks: put the command into the entrypoint, or into a service that depends on this one";
         work.refuse(spec, "post_start", why.into());
+    }
+}
+
+/// Asks about what a service can run without, although that may expose or lose its data.
+fn ask(work: &mut Work<'_>, spec: &ServiceSpec) {
+    let (project, key) = (work.project, key_of(work.project, spec));
+    let (service, is_running) = (&project.services[key], work.deployed(spec).is_some());
+    let ignored = if !PLAIN_RUNTIMES.contains(&service.runtime.as_str()) {
+        Some(("would not be isolated by its `runtime`", "remove that key"))
+    } else {
+        let remedy =
+            "run that command when its entrypoint gets the stop signal, and remove the key";
+        (!service.pre_stop.is_empty()).then_some(("would stop without its `pre_stop`", remedy))
+    };
+    if let Some((what, remedy)) = ignored {
+        let has_it = work.protected(spec).is_some();
+        work.ask(
+            spec,
+            Condition::IgnoredKeys,
+            has_it,
+            (what.into(), remedy.into()),
+        );
+    }
+    // For a running service, `losses` compares the ports.
+    if let Some(name) = project
+        .inputs
+        .blank_addresses
+        .get(key)
+        .filter(|_| !is_running)
+    {
+        let what = format!(
+            "service {} would open a port on all addresses, because {name} is empty",
+            spec.name
+        );
+        let remedy = format!("set the variable {name}");
+        work.losses
+            .push(Loss::named(what, vec![remedy], format!("{key}:ports")));
     }
 }

@@ -20,6 +20,7 @@ mod options;
 pub(super) mod places;
 mod ports;
 mod record;
+mod risks;
 mod standbys;
 mod stores;
 mod traefik_routes;
@@ -34,6 +35,8 @@ pub use losses::{Loss, Running, keep_secrets, load};
 pub use names::{anonymous_volume, directory_volume};
 pub use options::{Mode, Options, PROTECTED, spellings};
 pub use record::completed;
+pub use risks::ask;
+pub use standbys::has_data;
 pub(super) use standbys::needs_claim;
 pub use stores::converts_dump;
 pub use traefik_routes::{replace_traefik_networks, traefik_routes};
@@ -43,6 +46,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::image::Declared;
 use api_types::mount::Mount;
+use api_types::network::Network;
 use api_types::service::{Service, ServiceSpec};
 use api_types::stack::StackProtection;
 use api_types::stack_record::StackRecord;
@@ -62,6 +66,8 @@ pub struct Facts {
     pub swarm: StackProtection,
     /// What the images declare, by the service's name in the swarm. One that could not be read is absent.
     pub images: BTreeMap<String, Declared>,
+    /// The swarm's networks. They are only needed if the stack has one that is internal or has options.
+    pub networks: Vec<Network>,
     /// Whether the stack's volumes are deleted with it.
     pub is_disposable: bool,
     /// Whether the services that have left the files keep running, as without `--prune`.
@@ -148,7 +154,7 @@ pub fn apply(
         facts,
         warnings,
         refusals: Vec::new(),
-        losses: Vec::new(),
+        losses: ask(stack, project, options, facts),
         conditions: Vec::new(),
         known: known.cloned().collect(),
         before: facts.swarm.record.as_ref().unwrap_or(&none),

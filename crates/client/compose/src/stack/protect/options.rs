@@ -127,12 +127,8 @@ impl Options {
         if self.mode.is_none() && !(self.upload.is_empty() && self.empty.is_empty()) {
             return invalid("--upload and --empty need --protect".into());
         }
-        if self.mode.is_none()
-            && [&self.omit, &self.keep, &self.accept]
-                .iter()
-                .any(|it| !it.is_empty())
-        {
-            return invalid("--omit, --keep and --accept need --protect".into());
+        if self.mode.is_none() && !(self.omit.is_empty() && self.keep.is_empty()) {
+            return invalid("--omit and --keep need --protect".into());
         }
         if self.mode.is_none() && self.spread.is_some() {
             return invalid("--spread needs --protect".into());

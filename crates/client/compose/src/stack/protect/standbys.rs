@@ -12,7 +12,8 @@ use notation::mounts::{
 
 use super::backups::{self, BACKUP_LABEL};
 use super::hosts::shares_host;
-use super::{Decision, Mode, PROTECTED, Work, is_listed, mounts};
+use super::volumes::is_single;
+use super::{Decision, Loss, Mode, PROTECTED, Work, is_listed, mounts};
 use crate::Warning;
 use crate::stack::Stack;
 
@@ -49,6 +50,52 @@ pub(in crate::stack) fn needs_claim(spec: &ServiceSpec, mount: &Mount) -> bool {
             volume_of(mount).storage(),
             Storage::Claimable | Storage::Host
         )
+}
+
+/// Whether a mount has a named volume whose files are worth keeping.
+pub fn has_data(spec: &ServiceSpec, mount: &Mount) -> bool {
+    mount.kind == "volume"
+        && !is_listed(spec, DISPOSABLE_MOUNTS_LABEL, mount)
+        && !matches!(
+            volume_of(mount).storage(),
+            Storage::Nothing | Storage::Anonymous
+        )
+}
+
+/// No lease stops a task that writes to a share. Several replicas are made for that, but a single one may not be.
+fn ask_about_share(work: &mut Work<'_>, spec: &ServiceSpec) {
+    let is_share = |it: &&Mount| {
+        !it.read_only
+            && has_data(spec, it)
+            && volume_of(it).storage() == Storage::Shared
+            && !is_listed(spec, SHARED_MOUNTS_LABEL, it)
+    };
+    let waits = |it: &ServiceSpec| it.starling.iter().any(|it| it.host_wait.value().is_some());
+    let is_decided = !is_single(spec) || waits(spec) || work.deployed(spec).is_some_and(waits);
+    if let Some(mount) = mounts(spec).iter().find(is_share).filter(|_| !is_decided) {
+        let what = format!(
+            "writes to the share {}, also from a host that is cut off while its replacement runs",
+            mount.source
+        );
+        let remedy = "if only one task may write there, give it `x-host-wait: forever`".into();
+        let running = work.protected(spec).map_or(&[][..], mounts);
+        let has_it = running.iter().any(|it| it.source == mount.source);
+        work.ask(spec, Condition::SharedWriter, has_it, (what, remedy));
+    }
+}
+
+/// The swarm does not choose between hosts that have files.
+fn ask_about_split(work: &mut Work<'_>, spec: &ServiceSpec, own: &Uses) {
+    let mut split = work.facts.swarm.data.iter().flat_map(|it| &it.split);
+    if let Some(volume) = split.find(|it| own.writes && own.all.contains(*it)) {
+        let what = format!(
+            "has volume {volume}, which has files on several hosts, and so would not be protected"
+        );
+        let remedy =
+            format!("choose the host whose files count with `starling volume claim {volume} NODE`");
+        let has_it = work.protected(spec).is_some();
+        work.ask(spec, Condition::SplitVolume, has_it, (what, remedy));
+    }
 }
 
 /// Whether it also can have a claim. Refuses a volume whose data would stay on its host.
@@ -192,6 +239,8 @@ fn uses_of(work: &mut Work<'_>, stack: &Stack) -> Vec<Uses> {
                 written.insert(mount.source.clone());
             }
         }
+        ask_about_share(work, spec);
+        ask_about_split(work, spec, &own);
         uses.push(own);
     }
     for own in &mut uses {
@@ -338,9 +387,12 @@ fn summarize(work: &mut Work<'_>, standby: &str) {
         .filter(|it| it.standby.contains("sync=") && !swarm.volumes.contains(&it.name));
     let new = BTreeSet::from_iter(new.map(|it| &it.name)).len() as u64;
     if let Some(room) = swarm.sync_room.filter(|room| new > *room) {
-        warnings.push(format!(
-            "no two hosts have room for {new} more synchronous volumes, only for {room}, so they get no standbys: add a host, or use --protect=rounds"
-        ));
+        let what = format!(
+            "no two hosts have room for {new} more synchronous volumes, only for {room}, so they would get no standbys"
+        );
+        let remedies = vec!["add a host".into(), "use `--protect=rounds`".into()];
+        work.losses
+            .push(Loss::named(what, remedies, "no-standbys".into()));
     }
     let lines = backups::summary(work);
     work.report.summary.extend(lines);

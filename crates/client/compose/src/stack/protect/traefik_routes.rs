@@ -27,7 +27,7 @@ pub fn traefik_routes(flag: Option<bool>, project: &Project, deployed: &[Service
 }
 
 /// The labels of a service's containers, with its own.
-fn labels(service: &crate::Service) -> Texts {
+pub(super) fn labels(service: &crate::Service) -> Texts {
     let mut all = service.labels.clone();
     all.extend(service.deploy.labels.clone());
     all

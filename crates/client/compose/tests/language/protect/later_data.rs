@@ -185,6 +185,7 @@ fn the_data_of_a_removed_service_or_a_migrated_project_is_missed() {
     let more = "compose.override.yaml={services: {db: {volumes: [named:/d]}}}";
     let mut swarm = Swarm::with(&[more]);
     swarm.facts.swarm.data = Some(StackVolumes {
+        split: Vec::new(),
         hosts: [("app_named".into(), "m2".into())].into(),
         own: vec!["app_named".into()],
         missing: vec!["outer".into()],

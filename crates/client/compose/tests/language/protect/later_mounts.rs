@@ -209,6 +209,7 @@ fn data_is_missed_without_its_record_or_its_service_while_its_volume_exists() {
     // A stack that runs without a volume has left it earlier.
     let (mut swarm, _) = run("plain web");
     swarm.facts.swarm.data = Some(StackVolumes {
+        split: Vec::new(),
         hosts: [("app_named".into(), "m2".into())].into(),
         own: vec!["app_named".into()],
         missing: Vec::new(),
@@ -324,6 +325,7 @@ fn only_an_external_volume_must_exist_beforehand() {
     for (story, missing) in [("db outer:/e", "outer"), ("db", "app_other")] {
         let (mut swarm, _) = run(story);
         swarm.facts.swarm.data = Some(StackVolumes {
+            split: Vec::new(),
             missing: vec![missing.into()],
             ..StackVolumes::default()
         });

@@ -224,7 +224,10 @@ fn a_public_port_beside_the_route_is_named() {
     let mut swarm = Swarm::with(&[]);
     let file = "web: {image: i, ports: ['3000:80', '2222:22']}";
     swarm
-        .deploy(file, "--protect --https=web=a.org:80")
+        .deploy(
+            file,
+            "--protect --https=web=a.org:80 --accept=web:plain-port",
+        )
         .unwrap();
     has(
         &swarm.said,

@@ -226,6 +226,10 @@ impl Swarm {
         };
         let networks = match services.contains("networks: [proxy") || services.contains("[base]") {
             true => ", networks: {proxy: {external: true}, base: {external: true}}",
+            false if services.contains("[closed]") => ", networks: {closed: {internal: true}}",
+            false if services.contains("[sealed]") => {
+                ", networks: {sealed: {driver_opts: {encrypted: ''}}}"
+            }
             false => "",
         };
         let file = format!(
@@ -314,6 +318,7 @@ impl Swarm {
                 + &String::from_iter(rows)
                 + &[report.summary, report.changes].concat().join("\n");
         } else {
+            refused(&[], &protect::ask(&mut stack, &project, &options, facts))?;
             protect::ensure_none_is_dropped(&project, &stack, &facts.deployed).map_err(text)?;
             if facts.deployed.is_empty() && !flags.contains("--protect=false") {
                 protect::ensure_none_is_left(&project, &stack, &facts.swarm.volumes)
