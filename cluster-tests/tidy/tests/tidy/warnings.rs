@@ -1,7 +1,6 @@
 //! A warning does not make a default safe. So each one is listed, with the reason why ignoring it is harmless.
 //!
-//! `cluster-tests/tidy/warnings` has a file for each crate, with lines of the form `FILE | START OF THE TEXT | REASON`. A reason that
-//! begins with `OPEN:` admits that the warning should become the safe behaviour, or a refusal.
+//! `cluster-tests/tidy/warnings` has a file for each crate, with lines of the form `FILE | START OF THE TEXT | REASON`.
 
 mod scan;
 
@@ -94,6 +93,8 @@ fn deploy<'a>(warnings: &'a mut Vec<String>) -> Result<(), Error> {
     }
     report.add(Level::Note, LOST);
     console.line_err("WARNING: {plain}");
+    let cause = "the key is exposed";
+    warn(format!("{cause}!"));
     warnings.extend(check().map_err(|_| "it is an error")?);
 }
 "#;
@@ -104,6 +105,7 @@ fn deploy<'a>(warnings: &'a mut Vec<String>) -> Result<(), Error> {
         [
             "add to shop.txt: lib.rs | its data is lost | REASON",
             "add to shop.txt: lib.rs | port {port} is open | REASON",
+            "add to shop.txt: lib.rs | the key is exposed | REASON",
             "remove from shop.txt: lib.rs | gone",
         ]
     );

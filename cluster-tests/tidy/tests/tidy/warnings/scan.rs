@@ -90,6 +90,8 @@ fn tokens(mut rest: &str) -> Vec<Token<'_>> {
 fn is_marker(previous: &str, name: &str) -> bool {
     let is_part = |part: &str| MARKERS.contains(&part.to_lowercase().as_str());
     PAIRS.contains(&(previous, name))
+        || name == "ignore!"
+        || (previous, name) == ("fn", "ignored")
         || (name.split('_').any(is_part) && !OF_DOCTOR.contains(&previous))
 }
 
@@ -127,7 +129,16 @@ impl Scan {
             let (next, mut ends) = (tokens.get(at + 1), false);
             let is_in_block = |open: &[(char, _, _)]| open.last().is_none_or(|it| it.0 == '{');
             match *token {
-                Token::Text(ref text) => scan.add(text, &now),
+                Token::Text(ref text) => {
+                    let captured = text
+                        .split('{')
+                        .skip(1)
+                        .filter_map(|it| it.split(['}', ':']).next());
+                    let captured = captured.filter(|_| now.warns && !now.is_other_text);
+                    scan.used
+                        .extend(captured.filter_map(|it| variables.get(it)).cloned());
+                    scan.add(text, &now);
+                }
                 Token::Sign(bracket @ ('(' | '[' | '{')) => {
                     let is_other_text = std::mem::take(&mut now.expects_other_text);
                     let around = now.clone();
