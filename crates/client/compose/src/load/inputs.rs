@@ -77,7 +77,16 @@ impl Inputs {
             _ => false,
         };
         let used = names.take();
-        if let Some(name) = used.first().filter(|_| whole.as_ref().is_ok_and(is_blank)) {
+        // A default, even an empty one, is what the file asks for.
+        let lacks_default = || {
+            let mut unset = Vec::new();
+            let look_up = |name: &str| variables.get(name).cloned();
+            expand(text, &look_up, location, &mut unset).is_ok() && !unset.is_empty()
+        };
+        if let Some(name) = used
+            .first()
+            .filter(|_| whole.as_ref().is_ok_and(is_blank) && lacks_default())
+        {
             self.blank_addresses.insert(path[1].into(), name.clone());
         }
         for name in used {

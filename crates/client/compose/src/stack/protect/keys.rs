@@ -172,7 +172,7 @@ fn ask(work: &mut Work<'_>, spec: &ServiceSpec) {
         .filter(|_| !is_running)
     {
         let what = format!(
-            "service {} would open a port on all addresses, because {name} is empty",
+            "service {} would open a port on all addresses, because {name} is not set",
             spec.name
         );
         let remedy = format!("set the variable {name}");

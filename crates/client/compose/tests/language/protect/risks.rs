@@ -93,7 +93,7 @@ fn a_protected_stack_is_asked_about_what_it_cannot_keep() {
     ask(
         "ports",
         "ports: ['${BIND}:5432:5432']",
-        "ports: ['${BIND:-127.0.0.1}:5432:5432']",
+        "ports: ['${BIND:-}:5432:5432']",
     );
     ask(
         "ports",
