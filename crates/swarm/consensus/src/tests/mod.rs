@@ -9,5 +9,6 @@ mod group;
 mod idle;
 mod links;
 mod rekey;
+mod released;
 mod store;
 mod toy;
