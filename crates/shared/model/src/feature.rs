@@ -37,8 +37,8 @@ impl Release {
     ];
     /// This version.
     pub const CURRENT: Release = Release::V0_8;
-    /// The oldest release that may share a swarm with this one. Stored data stays readable whatever this is.
-    pub const OLDEST_IN_SWARM: Release = Release::V0_1;
+    /// The floor: the oldest release that may share a swarm with this one. Stored data stays readable whatever this is.
+    pub const OLDEST_IN_SWARM: Release = Release::V0_7;
     /// The oldest release at which the daemon's setting `hold-version` can keep a node.
     pub const OLDEST_HOLD: Release = Release::V0_6;
 
@@ -270,6 +270,11 @@ impl Features {
         features
     }
 
+    /// Whether its node is older than [`Release::OLDEST_IN_SWARM`], or is held at such a release.
+    pub fn is_below_floor(self) -> bool {
+        !self.has_all(Release::OLDEST_IN_SWARM.features())
+    }
+
     /// Whether `feature` is in the set.
     pub fn has(self, feature: Feature) -> bool {
         self.rows & feature.bit() != 0
@@ -340,6 +345,31 @@ impl TaskSpec {
             .with(Feature::OneOffTasks, self.one_off_of().is_some())
             .with(Feature::ConfinedVolumes, self.volumes_of.is_some())
     }
+}
+
+/// Tells the user why the node `host` is refused, which is below the floor. `version` is the one that it reports, or empty.
+pub fn refusal_below_floor(host: &str, version: &str) -> String {
+    let floor = Release::OLDEST_IN_SWARM.version();
+    let current = Release::CURRENT.version();
+    if version_numbers(version).is_some_and(|it| it >= Release::OLDEST_IN_SWARM.numbers()) {
+        return format!(
+            "node {host} runs starling {version} but is held at a version before {floor}, which cannot share a swarm with {current}: \
+             remove hold-version from its daemon's settings, and restart that daemon"
+        );
+    }
+    let runs = match version {
+        "" => format!("a version of starling before {floor}"),
+        _ => format!("starling {version}"),
+    };
+    format!(
+        "node {host} runs {runs}, which cannot share a swarm with {current}: upgrade it to {floor} or {current}"
+    )
+}
+
+/// The major and minor number of a version such as `0.7.1`.
+pub(crate) fn version_numbers(version: &str) -> Option<(u32, u32)> {
+    let mut numbers = version.split('.').map(str::parse::<u32>);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
 /// Who lacks a feature.

@@ -60,8 +60,7 @@ impl Node {
         let description = self.description.as_ref()?;
         let is_announced = |it: &Release| description.features.has_all(it.features());
         let announced = Release::ALL.into_iter().rfind(is_announced)?;
-        let mut numbers = description.engine_version.split('.').map(str::parse::<u32>);
-        let runs = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+        let runs = crate::feature::version_numbers(&description.engine_version)?;
         let can_hold = (Release::OLDEST_HOLD..Release::CURRENT).contains(&announced);
         (can_hold && runs > announced.numbers()).then_some(announced)
     }
