@@ -105,6 +105,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     if let Some(warning) = dockerd::warning(&config.data_root) {
         tracing::warn!("{warning}");
     }
+    node::swarm::Hold::check(&config.data_root, config.release).map_err(anyhow::Error::msg)?;
     crate::roots::prepare(&config.data_root, &config.exec_root, &config.sockets)?;
     let _lock = DataLock::take(&config.data_root)?;
     // Do this before opening anything, so that a socket in use stops the daemon before it has changed any state.

@@ -505,11 +505,11 @@ fn a_hold_names_a_release_and_outlasts_a_reload() {
         "",
         Ok(|c| c.release == Release::CURRENT),
     );
-    for bad in ["", "0.5.0", "0.6", "v0.6.0", "0.6.1", "9.0.0", "true"] {
+    for bad in ["", "0.6", "v0.6.0", "0.6.1", "9.0.0", "true"] {
         check(
             &["--hold-version", bad],
             "",
-            Err("hold-version must be 0.6.0 or"),
+            Err("hold-version must be 0.7.0 or"),
         );
     }
     check(&[], r#"{"hold-version": 0.6}"#, Err("a string in quotes"));

@@ -294,16 +294,14 @@ pub(super) fn generic_resources(texts: &[String]) -> anyhow::Result<Vec<GenericR
 }
 
 /// The release that `hold-version` names. This one is accepted too, so that the hold can be set before the next upgrade.
+/// So is one below the floor, whose hold may have ended: only the data root tells.
 pub(super) fn held_release(version: Option<&str>) -> anyhow::Result<Release> {
     let Some(version) = version else {
         return Ok(Release::CURRENT);
     };
-    let choices = (Release::ALL.into_iter()).filter(|it| *it >= Release::OLDEST_HOLD);
-    choices
-        .clone()
-        .find(|it| it.version() == version)
-        .with_context(|| {
-            let choices = Vec::from_iter(choices.map(Release::version)).join(" or ");
-            format!("hold-version must be {choices}, not '{version}'")
-        })
+    let named = Release::ALL.into_iter().find(|it| it.version() == version);
+    named.with_context(|| {
+        let (oldest, current) = (Release::OLDEST_HOLD.version(), Release::CURRENT.version());
+        format!("hold-version must be {oldest} or {current}, not '{version}'")
+    })
 }

@@ -40,6 +40,23 @@ impl Default for Hold {
 }
 
 impl Hold {
+    /// Checks the daemon's setting before anything is written. A hold below the floor is ignored if it has ended.
+    ///
+    /// # Errors
+    /// If it has not: this version cannot keep the way back that the operator has asked for.
+    pub fn check(data_root: &Path, held: Release) -> Result<(), String> {
+        let version = held.version();
+        let stored = std::fs::read_to_string(data_root.join(FILE));
+        if held >= Release::OLDEST_HOLD || stored.is_ok_and(|it| it == format!("{version} ended\n"))
+        {
+            return Ok(());
+        }
+        let oldest = Release::OLDEST_HOLD.version();
+        Err(format!(
+            "hold-version is {version}, but this version can only keep the way back to {oldest}: remove that setting, or install {oldest} and {END_HOLD}"
+        ))
+    }
+
     /// Begins or continues the hold that the daemon's setting asks for, unless it has been ended. If the file cannot be read,
     /// the hold is in force, because that loses nothing.
     pub fn open(data_root: &Path, held: Release) -> Hold {
@@ -177,6 +194,19 @@ mod tests {
         assert_eq!(open(HELD).release(), Release::CURRENT);
         assert_eq!(open(Release::CURRENT).release(), Release::CURRENT);
         assert_eq!(open(HELD).release(), HELD);
+    }
+
+    #[test]
+    fn a_hold_below_the_floor_is_ignored_only_if_it_has_ended() {
+        let (root, old) = (tempfile::tempdir().unwrap(), Release::V0_6);
+        assert_eq!(Hold::check(root.path(), HELD), Ok(()));
+        let refusal = Hold::check(root.path(), old).unwrap_err();
+        assert!(refusal.contains("remove that setting"), "{refusal}");
+        std::fs::write(root.path().join(FILE), "0.6.0 held\n").unwrap();
+        assert_eq!(Hold::check(root.path(), old), Err(refusal));
+        std::fs::write(root.path().join(FILE), "0.6.0 ended\n").unwrap();
+        assert_eq!(Hold::check(root.path(), old), Ok(()));
+        assert_eq!(Hold::open(root.path(), old).release(), Release::CURRENT);
     }
 
     #[test]
