@@ -129,7 +129,7 @@ impl agent::Executor for Host {
             resources: RESOURCES,
             engine_version: env!("CARGO_PKG_VERSION").into(),
             engine_labels: [zone].into_iter().collect(),
-            features: model::feature::Release::V0_3.features(),
+            features: model::feature::Release::OLDEST_IN_SWARM.features(),
             ..NodeDescription::default()
         }
     }

@@ -136,7 +136,7 @@ impl Host {
                     devices: vec!["a".into()],
                 }],
                 engine_version: "1".into(),
-                features: model::feature::Release::V0_3.features(),
+                features: model::feature::Release::OLDEST_IN_SWARM.features(),
                 ..Default::default()
             },
             started: BTreeSet::new(),

@@ -13,7 +13,7 @@ use model::routing::{
 };
 use model::secret_or_config::{SecretOrConfigData, SecretOrConfigSpec};
 use model::site_certificate::{CertificateChange, Issued, PrivateKey, SiteCertificate};
-use model::{Change, Feature, Proposal, SecretOrConfigKind, ServiceSpec, TaskId, Timestamp};
+use model::{Change, Proposal, SecretOrConfigKind, ServiceSpec, TaskId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,8 +32,6 @@ const ADDRESSES: [(&str, &[&str]); 3] = [
 const ROUTERS: [&[&str]; 3] = [&[], &["engine.labels.rack==0"], &["node.labels.zone!=b"]];
 /// The secret for basic authentication. Other requests remove it now and then.
 const USERS: &str = "users";
-/// The host that cannot hold addresses.
-const WITHOUT_ADDRESSES: Id = 4;
 
 /// The operator's state, and what the rules remember.
 pub(super) struct Routing {
@@ -78,11 +76,6 @@ impl World {
     pub(super) fn plan_routing(&mut self) {
         if !self.routing.is_on {
             return;
-        }
-        for (number, host) in self.hosts.iter_mut().enumerate() {
-            let features = host.description.features.with(Feature::Routes, true);
-            host.description.features =
-                features.with(Feature::Addresses, number != WITHOUT_ADDRESSES);
         }
         self.after(TICK, Event::RoutingTick);
     }

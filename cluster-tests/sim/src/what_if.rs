@@ -110,20 +110,6 @@ pub(crate) fn lacks_replicas(service: &Service, before: usize, now: usize) -> bo
 /// A copy of the state in which each host has said that it can start each task, as simulated hosts can.
 pub(crate) fn answered(view: &Store) -> Store {
     let mut copy = view.clone();
-    let changes = view.nodes().filter_map(|node| {
-        let mut description = Box::new(node.description.clone()?);
-        description.features = description.features.with(model::Feature::StartChecks, true);
-        Some(model::Change::SetNodeDescription {
-            id: node.id.clone(),
-            description,
-        })
-    });
-    let proposal = model::Proposal {
-        request: None,
-        at: Timestamp::default(),
-        changes: changes.collect(),
-    };
-    copy.apply(view.index() + 1, &[proposal]);
     let yes = model::start::Answer {
         has_image: true,
         ..Default::default()

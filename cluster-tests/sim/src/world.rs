@@ -175,10 +175,9 @@ impl World {
         let mut changes = vec![
             Change::CreateCluster(Box::new(cluster)),
             Change::RaiseFormat {
-                format: match self.routing.is_on || self.volumes.has_backups {
-                    _ if self.has_newest_format => model::feature::Release::CURRENT.format(),
-                    true => model::Feature::Routes.format(),
-                    false => model::Feature::Claims.format(),
+                format: match self.has_newest_format {
+                    true => model::feature::Release::CURRENT.format(),
+                    false => model::feature::Release::OLDEST_IN_SWARM.format(),
                 },
             },
         ];

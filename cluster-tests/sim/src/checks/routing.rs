@@ -8,8 +8,7 @@ use model::assignment::{AssignmentChange, Assignments};
 use model::network::Fact;
 use model::routing::{RoutingChange, RoutingItem, RoutingKey, RoutingUpdate};
 use model::{
-    Availability, Change, DesiredState, Feature, Node, NodeId, NodeState, Proposal, TaskId,
-    TaskState,
+    Availability, Change, DesiredState, Node, NodeId, NodeState, Proposal, TaskId, TaskState,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,7 +27,7 @@ fn is_router(view: &Store, node: &Node) -> bool {
     let is_admitted = view
         .cluster()
         .is_some_and(|it| it.spec.routing.admits(node));
-    has_routes(view) && node.has(Feature::Routes) && is_admitted
+    has_routes(view) && is_admitted
 }
 
 fn addresses(view: &Store) -> &[FloatingAddress] {
@@ -86,8 +85,7 @@ fn is_current(view: &Store, item: &RoutingItem) -> bool {
 
 /// Whether nothing in the store speaks against the node as a holder.
 fn suits(view: &Store, address: &FloatingAddress, node: &Node) -> bool {
-    node.has(Feature::Addresses)
-        && address.admits(node)
+    address.admits(node)
         && node.status.state != NodeState::Down
         && node.spec.availability != Availability::Drain
         && (is_router(view, node) || !has_routes(view))
@@ -202,7 +200,7 @@ impl World {
         }
         for address in addresses(view) {
             let holder = address.holder.as_ref().and_then(|id| view.node(id));
-            let may_hold = |node: &Node| node.has(Feature::Addresses) && address.admits(node);
+            let may_hold = |node: &Node| address.admits(node);
             let is_right = match holder {
                 Some(holder) if suits(view, address, holder) => true,
                 Some(holder) => {

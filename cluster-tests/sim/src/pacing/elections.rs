@@ -93,7 +93,7 @@ impl World {
         };
         let swarm = Swarm {
             period: leader::HEARTBEAT_PERIOD,
-            window: pacing::window(nodes, model::Feature::Turns.format()),
+            window: pacing::window(nodes),
         };
         for index in 0..nodes {
             let pace = swarm.pace(pacing::Agent::Current, &NodeId::generate(&mut world.rng));

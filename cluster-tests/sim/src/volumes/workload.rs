@@ -15,7 +15,7 @@ use model::container::{Mount, MountKind};
 use model::control::Write;
 use model::service::HostWait;
 use model::volume::backup::{BACKUP_LABEL, SNAPSHOT_LABEL, VolumeBackupChange};
-use model::{Claim, DesiredState, Feature, Mode, NodeId, Proposal, ServiceSpec, TaskId, Timestamp};
+use model::{Claim, DesiredState, Mode, NodeId, Proposal, ServiceSpec, TaskId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,12 +86,6 @@ impl World {
     }
 
     pub(crate) fn plan_volumes(&mut self) {
-        if self.volumes.has_backups {
-            for host in &mut self.hosts {
-                let features = &mut host.description.features;
-                *features = features.with(Feature::VolumeBackups, true);
-            }
-        }
         if self.volumes.has_moves {
             self.after(TICK, Event::VolumeTick);
         }

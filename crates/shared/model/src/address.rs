@@ -90,7 +90,7 @@ impl FloatingAddress {
 }
 
 /// The template without the constraint and the variables of [`FloatingAddress::job_on`]; `None` if it lacks the
-/// variables. Managers of 0.4.0 store these additions in the job's spec.
+/// variables. Managers of 0.4.0 stored these additions in the job's spec.
 pub fn without_holder(template: &TaskSpec) -> Option<TaskSpec> {
     let env = &template.container.env;
     let has = |variable| env.iter().any(|line| sets(line, variable));

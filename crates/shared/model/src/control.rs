@@ -254,15 +254,15 @@ pub enum Query {
     Nodes(Selector<NodeId>),
     /// Services.
     Services(Selector<ServiceId>),
-    /// The services that are [held back](crate::held_back). A leader up to 0.3.0 answers all services.
+    /// The services that are [held back](crate::held_back).
     HeldBack,
-    /// The history and the services of the stack with this name. Fails while older managers remain.
+    /// The history and the services of the stack with this name.
     Stack(String),
     /// The audit log; answers [`Found::audit`].
     Audit,
     /// Tasks.
     Tasks(TaskSelector),
-    /// The counts of these services' tasks; answers [`Found::replicas`]. A leader up to 0.2.0 answers the tasks instead.
+    /// The counts of these services' tasks; answers [`Found::replicas`].
     Replicas(Vec<ServiceId>),
     /// Secrets or configs.
     SecretsAndConfigs(SecretOrConfigKind, Selector<SecretOrConfigId>),
@@ -270,7 +270,7 @@ pub enum Query {
     Networks(Selector<NetworkId>),
     /// All volume claims, with those of their nodes that exist and the nodes that have copies.
     Claims,
-    /// The images that services name, or only the pinned one with this ID. Fails while older managers remain.
+    /// The images that services name, or only the pinned one with this ID.
     Images(Option<String>),
     /// Sends a test to the receiver with this name, and fails unless it is accepted. Answers nothing.
     TestReceiver(String),
@@ -327,9 +327,9 @@ pub enum TaskSelector {
     Services(Vec<ServiceId>),
     /// The tasks on these nodes.
     Nodes(Vec<NodeId>),
-    /// The tasks that hold an address on this network. A leader up to 0.2.0 answers all tasks.
+    /// The tasks that hold an address on this network.
     OnNetwork(NetworkId),
-    /// The tasks whose service had this label and value. A leader up to 0.2.0 answers all tasks.
+    /// The tasks whose service had this label and value.
     Labelled(String, String),
 }
 
@@ -358,7 +358,7 @@ pub struct Found {
     pub claims: Vec<Arc<Claim>>,
     /// With the claims: what the leader has heard about their standbys.
     pub standbys: Vec<crate::volume::standby::Status>,
-    /// With the claims: what their requested backups and checks wait for. Leaders up to 0.5.0 omit it.
+    /// With the claims: what their requested backups and checks wait for.
     pub backup_waits: Vec<crate::volume::backup::Wait>,
     /// Images, with their holders.
     pub images: Vec<crate::image::HeldImage>,
@@ -406,7 +406,7 @@ pub struct FoundTask {
     pub up_to_date: bool,
     /// Whether it is up to date, but has so much of its trial ahead that a client must not count it as running yet.
     pub is_on_trial: bool,
-    /// Why the task waits. It is derived from the state, and leaders up to 0.3.0 omit it.
+    /// Why the task waits. It is derived from the state.
     pub reason: Option<Reason>,
 }
 

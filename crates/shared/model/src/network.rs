@@ -323,7 +323,7 @@ pub struct MemberFact {
     pub node: NodeId,
     /// The address at which the node receives overlay traffic.
     pub host: IpAddr,
-    /// Whether the node also sends overlay traffic from `host`. Up to 0.2, a node with several addresses may not.
+    /// Whether the node also sends overlay traffic from `host`. Every node does, but 0.7.0 needs to be told.
     pub sends_from_host: bool,
     /// The node's key, on encrypted networks only. There, `None` means that the node is unreachable.
     pub tunnel_key: Option<TunnelKey>,

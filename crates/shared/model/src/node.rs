@@ -43,7 +43,7 @@ impl Node {
             .unwrap_or(self.id.as_str())
     }
 
-    /// The features that it announced; none until it has reported a description.
+    /// The features that it announced; those of the floor until it has reported a description.
     pub fn features(&self) -> Features {
         let description = self.description.as_ref();
         description.map(|d| d.features).unwrap_or_default()
@@ -52,6 +52,14 @@ impl Node {
     /// Whether it announced `feature`.
     pub fn has(&self, feature: Feature) -> bool {
         self.features().has(feature)
+    }
+
+    /// Why it gets no work, if it was below the floor when it last had a session.
+    pub fn refusal_below_floor(&self) -> Option<String> {
+        let description = self.description.as_ref()?;
+        let refusal =
+            || crate::feature::refusal_below_floor(self.hostname(), &description.engine_version);
+        description.features.is_below_floor().then(refusal)
     }
 
     /// The earlier release at which its daemon's `hold-version` keeps it. No field says so, because that release must read

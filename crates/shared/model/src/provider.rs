@@ -46,7 +46,7 @@ pub struct ProviderSpec {
     pub records: Vec<String>,
     /// How long a record takes to reach all name servers.
     pub dns_wait: Duration,
-    /// Whether the template is JSON with fields that managers of 0.5.0 cannot read.
+    /// Whether the template is JSON with fields that came with 0.6.0. Managers of 0.7.0 store it too.
     pub has_newer_template: bool,
 }
 

@@ -35,7 +35,7 @@ pub struct Window {
     pub length: Duration,
     /// The options of its runs.
     pub options: Options,
-    /// When it was set. Written by the leader, and absent without [`crate::Feature::RebootRequests`].
+    /// When it was set. Written by the leader, and absent in a window from before 0.6.0.
     pub set_at: Option<Timestamp>,
 }
 
@@ -229,7 +229,7 @@ pub struct HostStatus {
     pub is_allowed: bool,
     /// Whether it asks for a reboot.
     pub is_needed: bool,
-    /// Since when the host asks for a reboot. Nodes up to 0.5.0 do not report this.
+    /// Since when the host asks for a reboot.
     pub needed_since: Option<Timestamp>,
     /// Whether its configuration names a source of the unlock key.
     pub unlocks_itself: bool,

@@ -9,7 +9,7 @@ pub use options::{ForwardAuth, Rate};
 pub use parse::{is_route_label, of_labels};
 pub use upstreams::{Upstream, while_waiting};
 
-use crate::{Feature, Features, Labels, SecretOrConfigId, ServiceSpec};
+use crate::{Labels, SecretOrConfigId, ServiceSpec};
 use ipnet::IpNet;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -157,16 +157,6 @@ impl Route {
         self.ready.is_some() || self.ready_seconds.is_some()
     }
 
-    /// Whether it has an option that a router without [`Feature::RouteOptions`] would ignore.
-    pub fn has_newer_options(&self) -> bool {
-        self.tls
-            || self.rewrite.is_some()
-            || !self.exact_redirects.is_empty()
-            || self.max_body.is_some()
-            || self.rate.is_some()
-            || self.forward_auth.is_some()
-    }
-
     /// Whether clients must log in.
     pub fn has_login(&self) -> bool {
         self.auth.is_some() || self.forward_auth.is_some()
@@ -208,20 +198,6 @@ impl ServiceSpec {
         secrets.filter_map(|it| it.id.as_ref())
     }
 
-    /// The features that it uses, with those of its template.
-    pub fn features(&self) -> Features {
-        let stays = stays_when_unhealthy(&self.labels, &self.task.container.labels);
-        let has_options = self.routes.iter().any(Route::has_ready_options);
-        (self.task.features())
-            .with(Feature::Readiness, has_options)
-            .with(
-                Feature::RouteOptions,
-                self.routes.iter().any(Route::has_newer_options),
-            )
-            .with(Feature::Routes, !self.routes.is_empty())
-            .with(Feature::Unready, stays)
-    }
-
     /// This spec with the routes of `other`, and the labels that set them.
     #[must_use]
     pub fn with_routes_of(&self, other: &ServiceSpec) -> ServiceSpec {
@@ -255,14 +231,6 @@ pub fn to_check(labels: &Labels) -> Vec<Route> {
         route.forwards() && (seen.insert((route.upstream(), route.ready.clone())) || is_first)
     });
     routes
-}
-
-/// Whether a route in these labels has an option that only nodes with [`Feature::Readiness`] obey.
-pub fn needs_readiness(labels: &Labels) -> bool {
-    let may_have = |(key, text): (&String, &String)| {
-        is_route_label(key) && text.to_ascii_lowercase().contains("ready")
-    };
-    labels.iter().any(may_have) && to_check(labels).iter().any(Route::has_ready_options)
 }
 
 /// A host name as routes have it: in lower case, without a final dot.

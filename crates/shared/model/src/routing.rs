@@ -228,7 +228,7 @@ pub struct RouterSettings {
     pub acme_thumbprint: String,
     /// The tokens of the swarm's open orders, sorted.
     pub acme_tokens: Vec<String>,
-    /// Whether the leader records tokens, so that any other token is somebody else's.
+    /// Whether any other token is somebody else's. Every leader sets it, because a router of 0.7.0 needs to be told.
     pub lists_tokens: bool,
 }
 

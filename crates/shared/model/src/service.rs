@@ -83,7 +83,7 @@ pub struct Revision {
     pub created_at: Timestamp,
     /// Why it was created.
     pub cause: RevisionCause,
-    /// Who created it. Empty for an automatic rollback, and if older managers were present.
+    /// Who created it. Empty for an automatic rollback, and in a revision from before 0.3.0.
     pub user: String,
     /// Whether it was meant for canaries and has not been promoted. No automatic rollback goes to it.
     pub is_unpromoted: bool,

@@ -29,7 +29,7 @@ pub struct SiteCertificate {
     pub failure: Option<OrderFailure>,
     /// When ACME servers issued certificates for the name in the last week, which they limit.
     pub history: Vec<Timestamp>,
-    /// The directory of each entry of `history`. Empty in a log format without [`crate::Feature::OrderDetails`].
+    /// The directory of each entry of `history`. Empty in a history from before 0.5.0.
     pub history_directories: Vec<String>,
     /// Whether an operator has asked for a renewal.
     pub renew: bool,
@@ -93,7 +93,7 @@ pub struct Order {
     pub directory: String,
     /// The order's URL; empty until the server has answered.
     pub url: String,
-    /// The token of its challenge. Empty until the server has answered, and without [`crate::Feature::OrderDetails`].
+    /// The token of its challenge. Empty until the server has answered, and in an order from before 0.5.0.
     pub token: String,
     /// The TXT record that answers its challenge, if that is one of DNS-01. It then has no token.
     pub txt: String,

@@ -83,7 +83,7 @@ pub struct Answers {
 pub enum Verdict {
     /// The host has all that it needs.
     Yes,
-    /// The host runs an older version, or the question exceeds the limits. Asking again would not help.
+    /// The question exceeds the limits. Asking again would not help.
     NotAsked(String),
     /// The host, one of its file systems or the registry has not replied.
     Unknown(String),

@@ -85,7 +85,7 @@ pub struct ResourceRequirements {
     pub generic: Vec<GenericResource>,
 }
 
-/// How a container may use swap. Nodes up to 0.2.0 would ignore it.
+/// How a container may use swap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Swap {
     /// Bytes in addition to the memory limit; -1 is unlimited. The default is as much as the memory limit.

@@ -7,7 +7,7 @@ use crate::{
 use model::actor::{Grant, UserRole};
 use model::network::{FREE_PORTS, Port};
 use model::service::EndpointSpec;
-use model::{Feature, Service, ServiceSpec, TaskSpec, stack};
+use model::{Service, ServiceSpec, TaskSpec, stack};
 use notation::reference::split_domain;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -311,7 +311,7 @@ fn settle(
     spec: &mut Arc<ServiceSpec>,
 ) -> Verdict {
     let sets_labels = old.is_some_and(|old| backups::has_new_labels(old, spec));
-    let labels_of = match sets_labels && view.has(Feature::LabelAuthors) {
+    let labels_of = match sets_labels {
         true => Some(stack.to_owned()),
         false => old.and_then(|old| old.labels_of.clone()),
     };

@@ -125,7 +125,6 @@ fn attach_task(now: Timestamp, allocation: &mut Allocation<'_>, task: &Task) -> 
     let id = task.id.clone();
     let pending = TaskStatus::new(TaskState::Pending, now, PENDING_MESSAGE);
     match allocation.task(task) {
-        // Managers running 0.1.0 understand this change.
         Ok(attachments) if attachments.is_empty() => Some(Change::SetTaskStatus {
             id,
             status: pending,

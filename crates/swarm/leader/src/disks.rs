@@ -7,7 +7,6 @@ use store::{Changed, Event, Store};
 
 /// The description without what older managers would drop.
 pub(super) fn recordable(view: &Store, mut description: NodeDescription) -> NodeDescription {
-    description.disk_nearly_full &= view.has(Feature::FullDisks);
     if !view.has(Feature::HostRoutes) {
         description.routes.clear();
     }
@@ -51,8 +50,7 @@ impl Leader {
     fn unrecorded_disk(&self, view: &Store, node: &NodeId) -> Option<Change> {
         let said = &self.sessions.get(node)?.description;
         let known = view.node(node)?;
-        let lacks_disk =
-            known.disk_nearly_full() != said.disk_nearly_full && view.has(Feature::FullDisks);
+        let lacks_disk = known.disk_nearly_full() != said.disk_nearly_full;
         let lacks_routes = known.routes() != said.routes && view.has(Feature::HostRoutes);
         (lacks_disk || lacks_routes).then(|| Change::SetNodeDescription {
             id: node.clone(),

@@ -158,7 +158,7 @@ impl Leader {
     /// `needs_spare` says that the next stage moves the traffic to the other tunnels.
     fn lags(&self, view: &Store, node: &Node, needs_spare: bool) -> bool {
         let has_key = node.description.iter().any(|it| it.tunnel_key.is_some());
-        if node.status.state == NodeState::Down || !has_key || !node.has(Feature::Encryption) {
+        if node.status.state == NodeState::Down || !has_key {
             return false;
         }
         let Some(session) = self.sessions.get(&node.id).filter(|it| !it.awaits_facts) else {

@@ -4,7 +4,7 @@
 use super::expected::Expected;
 use super::feed::Update;
 use super::io::Output;
-use super::members::{names, sends_from_host};
+use super::members::names;
 use super::routing::upstreams;
 use super::{Leader, Step, outdated, recovery};
 use model::network::{
@@ -309,7 +309,7 @@ impl FactSource<'_> {
             addresses: reachable(node, attachment.addresses.iter().map(|a| a.addr())),
             node: node.id.clone(),
             host,
-            sends_from_host: sends_from_host(node),
+            sends_from_host: true,
             tunnel_key: tunnel_key(self.view, self.view.network(network)?, node),
             serves: serves(task, node) && !self.quiet.contains(&node.id),
             starts: task.awaits_checks() && can_be_reached(node) && !self.quiet.contains(&node.id),
@@ -445,8 +445,6 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                         });
                         (
                             node.data_path(),
-                            sends_from_host(node),
-                            node.has(model::Feature::AsUnderCompose),
                             can_be_reached(node),
                             node.status.state == NodeState::Down,
                             description,
@@ -498,7 +496,7 @@ fn host(view: &Store, network: &Network, host_endpoint: &HostEndpoint) -> Option
         addresses: reachable(node, host_endpoint.addresses.iter().map(|a| a.addr())),
         node: node.id.clone(),
         host: node.data_path()?,
-        sends_from_host: sends_from_host(node),
+        sends_from_host: true,
         tunnel_key: tunnel_key(view, network, node),
         serves: false,
         starts: false,
@@ -548,7 +546,7 @@ fn standalone_container(
         ),
         node: node.id.clone(),
         host: node.data_path()?,
-        sends_from_host: sends_from_host(node),
+        sends_from_host: true,
         tunnel_key: tunnel_key(view, network, node),
         serves: false,
         starts: false,

@@ -358,7 +358,7 @@ impl Leader {
             }
         } else if self.reports.is_under_way(token) {
             self.reports.settle(outcome.is_ok(), &mut step.out);
-        } else if !self.addresses.settle(token, outcome.is_ok()) {
+        } else if !self.addresses.settle(token) {
             self.settle_request(step, token, outcome);
         }
     }

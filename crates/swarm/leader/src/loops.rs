@@ -209,7 +209,7 @@ impl Leader {
         }
         mark_due(&mut self.due, step.now, &mut self.dirty);
         self.dirty.moves |= self.loop_state.moves_due.is_some_and(|at| at <= step.now)
-            || self.loop_state.backups.is_due(step.view, step.now);
+            || self.loop_state.backups.is_due(step.now);
         let backlog = self.loop_state.backlog.due();
         if self.dirty.is_empty() && backlog.is_none_or(|at| at > step.now) {
             self.rebalance(step);

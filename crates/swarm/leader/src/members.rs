@@ -1,7 +1,7 @@
 //! The facts about a network member other than its addresses.
 
 use model::stack::{self, host_name};
-use model::{Feature, Network, Node, NodeState, Task};
+use model::{Network, Node, NodeState, Task};
 use notation::mounts::PROTECTED_LABEL;
 use notation::template::service::expand;
 
@@ -19,8 +19,7 @@ pub(super) fn names(task: &Task, node: &Node, network: &Network) -> Vec<String> 
             .flat_map(|on| &on.aliases);
         let of_service = aliases.map(String::as_str).chain([&*task.service_name]);
         if stack::has_aliases_on(&network.spec.labels, &task.service_labels) {
-            let of_compose = compose_names(task, of_service.clone())
-                .filter(|_| node.has(Feature::AsUnderCompose));
+            let of_compose = compose_names(task, of_service.clone());
             for own in hostname(task, node)
                 .into_iter()
                 .chain(of_compose.into_iter().flatten())
@@ -78,13 +77,4 @@ fn hostname(task: &Task, node: &Node) -> Option<String> {
         "Task": {"ID": task.id.as_str(), "Name": task.name(), "Slot": task.slot_key().to_string()},
     });
     expand(template, &context).ok()
-}
-
-/// Whether a node sends overlay traffic from the address at which it receives it. Without `--data-path-addr`, versions
-/// up to 0.2 send from the source address of their route to any manager.
-pub(super) fn sends_from_host(node: &Node) -> bool {
-    node.description.as_ref().is_some_and(|description| {
-        let is = |release: &&str| description.engine_version.starts_with(release);
-        description.data_path.is_some() || !["0.1.", "0.2."].iter().any(is)
-    })
 }

@@ -12,8 +12,8 @@ use model::service::{EndpointSpec, RevisionCause};
 use model::task::{ReplaceReason, predefined_network};
 use model::volume::copies::{Copies, VolumeCopy};
 use model::{
-    Change, Claim, ClaimState, DesiredState, Feature, Mode, Node, NodeId, NodeSpec, NodeState,
-    Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Timestamp, validate,
+    Change, Claim, ClaimState, DesiredState, Mode, Node, NodeId, NodeSpec, NodeState, Service,
+    ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Timestamp, validate,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,8 +38,7 @@ impl Leader {
         let is_back = |id: &NodeId| {
             view.node(id).is_none_or(|node| {
                 let is_heard = !recovery.unheard.contains(id) && self.sessions.contains_key(id);
-                let has_reported = node.copies.is_reported || !view.has(Feature::Copies);
-                node.status.state == NodeState::Ready && is_heard && has_reported
+                node.status.state == NodeState::Ready && is_heard && node.copies.is_reported
             })
         };
         let is_over = step.now >= recovery.wait_until || recovery.awaited.iter().all(is_back);

@@ -5,7 +5,7 @@ mod withheld;
 use super::io::{Output, ProposalToken, SessionId};
 use super::{Leader, Step};
 use model::{
-    Change, DesiredState, Feature, NodeId, Proposal, Task, TaskId, TaskState, TaskStatus, Timestamp,
+    Change, DesiredState, NodeId, Proposal, Task, TaskId, TaskState, TaskStatus, Timestamp,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -97,9 +97,7 @@ impl Leader {
             };
             let known = self.reports.waiting.get(&id).unwrap_or(&task.status);
             shorten(&mut status.error);
-            // Older managers would drop the mark and the details, and their state would differ.
-            status.unready &= matches!(status.state, TaskState::Starting | TaskState::Running)
-                && step.view.has(Feature::Unready);
+            status.unready &= matches!(status.state, TaskState::Starting | TaskState::Running);
             if task.node.as_ref() == Some(&node) {
                 self.reports.withheld.take(step.view, &id, &mut status);
             }

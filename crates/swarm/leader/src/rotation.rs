@@ -7,7 +7,7 @@ use model::backup::BackupChange;
 use model::cluster::{CLUSTER_NAME, LabelledToken};
 use model::control::{ControlError, Written};
 use model::trust::{CaChange, JoinSecrets, MAX_ENDORSEMENTS, Phase, Rotation, Trust};
-use model::{Change, Cluster, Feature, IdSource, Node};
+use model::{Change, Cluster, IdSource};
 use store::Store;
 
 /// The cluster's trust with the next serial number, which the store requires of a change.
@@ -126,20 +126,10 @@ fn new_secrets(cluster: &Cluster, ids: &mut dyn IdSource) -> Box<JoinSecrets> {
     })
 }
 
-/// A node whose key is not recorded could not be told from an impostor, and may not know how to follow a rotation.
+/// A node whose key is not recorded could not be told from an impostor.
 fn all_take_part(view: &Store) -> Result<(), Rejected> {
-    let unknown = || view.nodes().filter(|node| node.certificate.is_none());
-    // No key is recorded while a manager is too old, so the other nodes are not to blame then.
-    let is_old = |node: &Node| node.description.is_some() && !node.has(Feature::CaRotation);
-    let old = unknown().filter(|node| is_old(node));
-    let old: Vec<&str> = old.map(|node| node.hostname()).collect();
-    if !old.is_empty() {
-        return precondition(format!(
-            "these nodes run a version of starling that does not know CA rotation: {}; upgrade or remove them first",
-            old.join(", ")
-        ));
-    }
-    let silent: Vec<&str> = unknown().map(|node| node.hostname()).collect();
+    let unknown = view.nodes().filter(|node| node.certificate.is_none());
+    let silent: Vec<&str> = unknown.map(|node| node.hostname()).collect();
     if !silent.is_empty() {
         return precondition(format!(
             "CA rotation needs the key of each node, and these have not reported theirs yet: {}; start them with this version of starling, or remove them",

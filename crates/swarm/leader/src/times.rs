@@ -2,7 +2,7 @@
 
 use super::{Leader, Step};
 use model::backup::BackupChange;
-use model::{Change, Feature, Timestamp};
+use model::{Change, Timestamp};
 
 impl Leader {
     /// The wall-clock time at the leader's time `now`.
@@ -14,8 +14,7 @@ impl Leader {
     pub(super) fn corrects_times(&mut self, step: &mut Step<'_>) -> bool {
         let (view, now) = (step.view, step.now);
         // Once is enough, because this leader's clock never goes back.
-        let is_first = view.has(Feature::ClampedTimes)
-            && !std::mem::replace(&mut self.loop_state.has_checked_times, true);
+        let is_first = !std::mem::replace(&mut self.loop_state.has_checked_times, true);
         // The schedule follows the wall clock. While that is still ahead, each new backup would be misdated again, and
         // would displace a good one.
         let latest = now.max(self.wall(now));

@@ -4,7 +4,7 @@
 //! step. So an idle swarm writes nothing.
 
 use model::usage::{HostUsage, MIN_WEIGHT, Weights};
-use model::{Change, Feature, NodeId, ServiceId};
+use model::{Change, NodeId, ServiceId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,9 +67,6 @@ fn as_weight(bytes: u64) -> u64 {
 impl Estimator {
     /// The change that the reports call for, if any. `now` is on a monotonic clock.
     pub fn decide(&mut self, view: &Store, reports: &Reports, now: Duration) -> Option<Change> {
-        if !view.has(Feature::Weights) {
-            return None;
-        }
         let services = self.weigh_services(view, reports, now);
         let mut new = Weights {
             services,

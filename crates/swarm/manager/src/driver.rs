@@ -377,10 +377,13 @@ impl Driver {
         });
     }
 
-    /// Raises the log format once all managers can read a newer one.
+    /// Raises the log format once all managers can read a newer one. The floor's needs no such proof, and is the first
+    /// proposal of a leadership: an old data root, a restored backup and a new swarm begin below it, and the leader's
+    /// decisions rely on it.
     fn raise_format(&mut self) {
-        let common_format = (*self.raft.common_format().borrow()).min(formats::NEWEST);
-        if self.leading.is_some() && common_format > self.format().max(formats::OLDEST) {
+        let floor = model::feature::Release::OLDEST_IN_SWARM.format();
+        let common_format = (*self.raft.common_format().borrow()).clamp(floor, formats::NEWEST);
+        if self.leading.is_some() && common_format > self.format() {
             tracing::info!(
                 format = common_format,
                 "all managers support a newer log format"

@@ -3,7 +3,7 @@
 use crate::plan::{Member, PlacementState, ServicePlan};
 use model::volume::backup::Phase;
 use model::{
-    Change, Claim, ClaimState, Feature, Mark, Node, NodeState, Service, Task, TaskState, Timestamp,
+    Change, Claim, ClaimState, Mark, Node, NodeState, Service, Task, TaskState, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,10 +32,7 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
             }
         }
         if member.is_wanted() && member.is_running() && member.placement == PlacementState::Held {
-            let knows = plan
-                .node(member)
-                .is_some_and(|node| node.has(Feature::Claims));
-            if !knows || examined.is_some_and(|other| view.share_volumes(other, task)) {
+            if examined.is_some_and(|other| view.share_volumes(other, task)) {
                 continue;
             }
             examined = Some(task);

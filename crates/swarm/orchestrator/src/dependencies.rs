@@ -6,7 +6,7 @@ use crate::{Decision, global, jobs, schedule, slot};
 use model::dependency::{Condition, Dependency};
 use model::reason::{Reason, released};
 use model::service::{UpdateState, UpdateStatus};
-use model::{Change, Feature, Mode, Service, ServiceSpec, TaskState, Timestamp};
+use model::{Change, Mode, Service, ServiceSpec, TaskState, Timestamp};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -104,7 +104,6 @@ fn waiting(
         Unmet::Promotion => Reason::DependencyPromotion,
         Unmet::NotYet | Unmet::Stuck(_) => Reason::Dependency,
     };
-    // While the log format lacks the reason, `released` reads it from these words.
     let (state, message) = match why {
         Unmet::NotYet => (UpdateState::Updating, waits),
         Unmet::Promotion => (
@@ -119,7 +118,7 @@ fn waiting(
         started_at: since.or(Some(now)),
         completed_at: None,
         message,
-        reason: view.has(Feature::Reasons).then_some(reason),
+        reason: Some(reason),
         total_slots: 0,
         failures: 0,
         replaced_at: None,

@@ -1,7 +1,7 @@
 //! Which services need reconciling, and when a task is out of date.
 
 use crate::drain;
-use model::{Feature, Node, Service, ServiceId, Task, TaskSpec, TaskState, constraint};
+use model::{Node, Service, ServiceId, Task, TaskSpec, TaskState, constraint};
 use std::collections::BTreeSet;
 use store::{Dirty, Store};
 
@@ -58,7 +58,7 @@ pub fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
 /// change to the template or the endpoint counts, and so do routes that cannot reach the task.
 pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     match difference(service, task) {
-        _ if misses_routes(service, task, node) => true,
+        _ if misses_routes(service, task) => true,
         Difference::None => false,
         Difference::Placement => {
             let node = node.filter(|_| task.placed_on().is_some());
@@ -68,14 +68,14 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     }
 }
 
-/// Whether a task is older than its service's routes, and routers cannot reach it: it is not on the ingress network, or
-/// its node does not admit them. A new task is still to get its addresses.
-pub(crate) fn misses_routes(service: &Service, task: &Task, node: Option<&Node>) -> bool {
+/// Whether a task is older than its service's routes, and routers cannot reach it: it is not on the ingress network.
+/// A new task is still to get its addresses.
+pub(crate) fn misses_routes(service: &Service, task: &Task) -> bool {
     let is_attached = || task.attachments.len() > task.spec.joined_networks().count();
     task.spec_version != service.spec_version
         && task.status.state != TaskState::New
         && service.spec.is_routed()
-        && (!is_attached() || node.is_some_and(|it| !it.features().has(Feature::Routes)))
+        && !is_attached()
 }
 
 /// How a task's template differs from its service's. The result is the same for all tasks of one spec version.

@@ -188,7 +188,7 @@ impl<'a> ServicePlan<'a> {
                     .entry(task.spec_version)
                     .or_insert_with(|| difference(service, task));
                 let node = task.placed_on().and_then(|id| view.node(id));
-                let difference = match misses_routes(service, task, node.map(AsRef::as_ref)) {
+                let difference = match misses_routes(service, task) {
                     true => Difference::Whole,
                     false => *difference,
                 };

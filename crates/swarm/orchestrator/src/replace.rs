@@ -16,7 +16,7 @@ use crate::plan::{Member, PlacementState, ServicePlan, Start};
 use crate::{Context, drain, slot, updater};
 use model::service::UpdateOrder;
 use model::task::ReplaceReason;
-use model::{DesiredState, Feature, SlotKey, TaskState};
+use model::{DesiredState, SlotKey, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The slots with a task that must leave its node.
@@ -140,15 +140,13 @@ fn is_on_full_disk(plan: &ServicePlan<'_>, member: &Member) -> bool {
     plan.node(member).is_some_and(|it| it.disk_nearly_full())
 }
 
-/// The task that should keep running until its successor has a node and the image. Older managers do not support
-/// predecessors.
+/// The task that should keep running until its successor has a node and the image.
 fn predecessor_to_keep(plan: &ServicePlan<'_>, members: &[Member]) -> Option<usize> {
     let keeps = |m: &Member| {
         let mut task = m.task.iter();
         m.is_wanted() && m.is_running() && !task.any(|it| plan.view.exchanges_volumes(it))
     };
-    let known = plan.view.has(Feature::Claims);
-    members.iter().position(keeps).filter(|_| known)
+    members.iter().position(keeps)
 }
 
 /// Whether the old task may be stopped for `new`: `new` could start immediately, or needs the old task's address.

@@ -60,8 +60,7 @@ pub(crate) fn advance(ctx: &Context<'_>, plan: &mut ServicePlan<'_>) {
         && let Some(state) = end_of_run(plan, schedule)
     {
         status.last_run = status.last_run.map(|run| JobRun { state, ..run });
-        status.has_failed = matches!(state, RunState::Failed | RunState::TimedOut)
-            && plan.view.has(model::Feature::Notifications);
+        status.has_failed = matches!(state, RunState::Failed | RunState::TimedOut);
         if state == RunState::Succeeded {
             status.last_success = Some(wall);
         }

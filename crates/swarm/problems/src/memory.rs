@@ -4,7 +4,7 @@ use crate::{Kind, SWARM, on_host};
 use leader::weights::Reports;
 use model::problem::Problem;
 use model::usage::{HostUsage, size};
-use model::{Availability, Feature, Node, NodeState, Timestamp};
+use model::{Availability, Node, NodeState, Timestamp};
 use std::time::Duration;
 use store::Store;
 
@@ -34,7 +34,7 @@ pub(crate) fn of_swarm(view: &Store, reports: &Reports, now: Timestamp) -> Vec<P
     };
     let nodes = Vec::from_iter(view.nodes().map(AsRef::as_ref).filter(takes_tasks));
     // While a host is away for its reboot, the others are meant to be full.
-    if nodes.len() > 1 && view.has(Feature::Weights) && view.reboots().current().is_none() {
+    if nodes.len() > 1 && view.reboots().current().is_none() {
         all.extend(of_loss(view, &nodes));
         all.extend(of_imbalance(view, &nodes, now));
     }

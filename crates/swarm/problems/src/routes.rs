@@ -4,7 +4,7 @@ use crate::{Kind, SWARM};
 use model::problem::{Problem, Severity};
 use model::routing::{RouteStatus, RoutingState};
 use model::site_certificate::CertificateSource;
-use model::{Cluster, Feature, Node, NodeState, Timestamp};
+use model::{Cluster, Node, NodeState, Timestamp};
 use std::collections::BTreeSet;
 use store::Store;
 
@@ -25,11 +25,8 @@ pub(crate) fn of_swarm(
     routes: &[RouteStatus],
     now: Timestamp,
 ) -> Vec<Problem> {
-    let may_route = |node: &Node| {
-        node.status.state == NodeState::Ready
-            && node.has(Feature::Routes)
-            && cluster.spec.routing.admits(node)
-    };
+    let may_route =
+        |node: &Node| node.status.state == NodeState::Ready && cluster.spec.routing.admits(node);
     let mut networks = view.networks().map(|network| &network.spec);
     let routing = Routing {
         routes,
@@ -92,7 +89,7 @@ impl Routing<'_> {
         let mut all = Vec::new();
         if !self.routes.is_empty() && !self.has_router {
             let problem = "there are routes, but no ready node may run a router";
-            let remedy = "upgrade a node to 0.4 or later, or change the routers' constraints with 'starling swarm update --router-constraint'";
+            let remedy = "start a node that meets the routers' constraints, or change those with 'starling swarm update --router-constraint'";
             all.push(Kind::RouterMissing.error(SWARM, problem, remedy));
         }
         if self.state.suspended {
@@ -179,7 +176,8 @@ impl Routing<'_> {
         // A clone holds no address, which is already reported as a problem of the swarm.
         let addresses = self.state.addresses.iter();
         let unheld = addresses.filter(|it| it.holder.is_none() && !self.state.suspended);
-        let remedy = "it needs a ready, active node of version 0.4 or later that meets its constraints and has its interface";
+        let remedy =
+            "it needs a ready, active node that meets its constraints and has its interface";
         let problems = unheld.map(|address| {
             let mut problem = format!(
                 "no node holds the floating address {}",

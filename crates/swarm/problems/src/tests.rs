@@ -12,7 +12,7 @@ use model::schedule::{JobRun, JobSchedule, RunState};
 use model::service::{Mode, RevisionCause, UpdateState};
 use model::volume::backup::{BACKUP_LABEL, Destination, Phase, VolumeBackupChange};
 use model::{Change, Cluster, ClusterSpec, Node, Proposal, ServiceSpec};
-use model::{Claim, ClaimState, DesiredState, Feature, NewTask, TaskState, TaskStatus};
+use model::{Claim, ClaimState, DesiredState, NewTask, TaskState, TaskStatus};
 use std::sync::Arc;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -71,7 +71,10 @@ pub(crate) fn swarm() -> Store {
         copies: Default::default(),
     };
     let claim = Claim::with_mark("data".into(), "t".into(), "db", &node, ClaimState::Adopted);
-    let (mut store, format) = (Store::new(), Feature::VolumeBackups.format());
+    let (mut store, format) = (
+        Store::new(),
+        model::feature::Release::OLDEST_IN_SWARM.format(),
+    );
     let changes = vec![
         Change::CreateCluster(Box::new(cluster)),
         Change::RaiseFormat { format },

@@ -87,10 +87,7 @@ pub(crate) fn of_swarm(
         if state.active_destination().is_some() && claim.state != ClaimState::New {
             own.extend(of_backups(view, claim, now));
         }
-        if view.has(Feature::VolumeBackups)
-            && is_unprotected(claim)
-            && !view.has_disposable_data(claim)
-        {
+        if is_unprotected(claim) && !view.has_disposable_data(claim) {
             own.push(unprotected(view, claim, state, mounted.has(claim)));
         }
         own.into_iter().for_each(|it| add(&claim.volume, it));
@@ -161,11 +158,11 @@ fn unprotected(view: &Store, claim: &Claim, state: &VolumeBackups, is_mounted: b
     // A new label for standbys would replace the options of the one that the service has.
     let (labels, shortage) = match &claim.standbys {
         Some(standbys) => (
-            backup_label(view, standbys.policy.is_sync),
+            backup_label(standbys.policy.is_sync),
             "; the standby that it asks for needs another active node",
         ),
         None => (
-            format!("{} and {}", standby_label(), backup_label(view, true)),
+            format!("{} and {}", standby_label(), backup_label(true)),
             "",
         ),
     };

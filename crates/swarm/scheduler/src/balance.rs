@@ -8,9 +8,7 @@ use crate::place::failing_nodes;
 use crate::{OneHost, all_mounters, has_local_data, misfit, ports, size_of_task, tied_volumes};
 use model::task::Resources;
 use model::volume::relocation::SuggestedMove;
-use model::{
-    Feature, Intent, Mode, Node, NodeId, Service, ServiceId, Task, TaskId, TaskState, Timestamp,
-};
+use model::{Intent, Mode, Node, NodeId, Service, ServiceId, Task, TaskId, TaskState, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -83,9 +81,6 @@ pub fn balance(
     now: Timestamp,
 ) -> Balance {
     let mut balance = Balance::default();
-    if !view.has(Feature::Weights) {
-        return balance;
-    }
     let nodes = view
         .nodes()
         .map(AsRef::as_ref)

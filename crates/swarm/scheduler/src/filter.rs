@@ -3,11 +3,10 @@
 use crate::labels::LabelKey;
 use crate::ports::{self, HostPort};
 use model::constraint::{self, Constraint};
-use model::feature::NeededBy;
 use model::node::{Availability, NodeState};
 use model::service::EndpointSpec;
 use model::task::{GenericResource, Platform, Resources, TaskSpec};
-use model::{Feature, Features, Node, ServiceSpec, Task, route};
+use model::{Feature, Features, Node, ServiceSpec};
 use std::sync::Arc;
 use store::{GenericUse, Store};
 
@@ -48,8 +47,6 @@ pub(crate) struct Demand<'a> {
     platforms: &'a [Platform],
     /// Whether it needs devices or privileged mode, which a node must allow.
     needs_privileges: bool,
-    /// What the version of its node must have.
-    features: Features,
     /// The host-mode ports, which it needs exclusively on its node. Sorted.
     pub(crate) ports: Vec<HostPort>,
     /// 0 means no limit.
@@ -67,7 +64,7 @@ pub(crate) struct PlacementRules {
     pub(crate) spread_keys: Vec<LabelKey>,
     /// The labels that the constraints refer to.
     labels: Vec<LabelKey>,
-    /// What the version of a node must have for the service's own settings, beside those of its template.
+    /// What the version of a node must have. Even the default rules out a node below the floor.
     features: Features,
 }
 
@@ -137,8 +134,7 @@ impl<'a> Demand<'a> {
 
     /// The demand of a service's next task, without using any cache.
     pub(crate) fn of(spec: &'a ServiceSpec) -> Demand<'a> {
-        let features = service_features(spec.is_routed(), &spec.labels, &spec.task);
-        let rules = Arc::new(PlacementRules::new(&spec.task, features, 0));
+        let rules = Arc::new(PlacementRules::new(&spec.task, Features::default(), 0));
         Demand::with(&spec.task, spec.endpoint.as_ref(), rules)
     }
 
@@ -167,7 +163,6 @@ impl<'a> Demand<'a> {
         Demand {
             asked: spec.reservations(),
             generic: spec.generic_reservations(),
-            features: needed_features(spec, endpoint).and(rules.features),
             rules,
             platforms: spec.platforms(),
             needs_privileges: needs_privileges(spec),
@@ -364,7 +359,7 @@ impl<'a> Demand<'a> {
     }
 
     fn is_new_enough(&self, node: &Node) -> bool {
-        node.features().has_all(self.features)
+        node.features().has_all(self.rules.features)
     }
 
     fn is_allowed_on(&self, node: &Node) -> bool {
@@ -407,27 +402,8 @@ pub(crate) fn needs_privileges(spec: &TaskSpec) -> bool {
 }
 
 /// The features that a task needs on its own node.
-pub(crate) fn needed_features(spec: &TaskSpec, endpoint: Option<&EndpointSpec>) -> Features {
-    let publishes = endpoint.is_some_and(|endpoint| !endpoint.ports.is_empty());
-    let used = spec.features().with(Feature::PublishedPorts, publishes);
-    used.needed_by(NeededBy::OwnNode).collect()
-}
-
-/// The features that a task needs on its own node because of its service.
-pub(crate) fn features_of_service(view: &Store, task: &Task) -> Features {
-    service_features(view.is_routed(task), &task.service_labels, &task.spec)
-        .with(Feature::ClosedClones, view.is_closed())
-}
-
-fn service_features(is_routed: bool, labels: &model::Labels, spec: &TaskSpec) -> Features {
-    let stays = route::stays_when_unhealthy(labels, &spec.container.labels);
-    Features::default()
-        .with(Feature::Routes, is_routed)
-        .with(
-            Feature::Readiness,
-            is_routed && route::needs_readiness(labels),
-        )
-        .with(Feature::Unready, stays)
+pub(crate) fn needed_features(view: &Store) -> Features {
+    Features::default().with(Feature::ClosedClones, view.is_closed())
 }
 
 fn is_nothing(asked: &GenericResource) -> bool {

@@ -52,7 +52,6 @@ pub use sync_volumes::{SyncVolumes, asks_for_sync, is_sync};
 use filter::PlacementRules;
 use index::Index;
 use labels::push_part;
-use model::service::EndpointSpec;
 use model::task::{GenericValue, TaskSpec};
 use model::{Change, Features, NodeId, ServiceId, Task, Timestamp};
 use place::{Group, Memory, Placer};
@@ -233,10 +232,7 @@ impl Scheduler {
             }
             all_tasks.extend(tasks.take(room));
             if let Some(first) = all_tasks.get(begin) {
-                let features = filter::features_of_service(view, first);
-                let rules = self
-                    .rules
-                    .of(&first.spec, first.endpoint.as_ref(), features);
+                let rules = self.rules.of(&first.spec, filter::needed_features(view));
                 groups.push((service, spec_version, rules, begin..all_tasks.len()));
             }
         }
@@ -257,14 +253,9 @@ fn why_held(view: &Store, task: &Task) -> Option<String> {
 }
 
 impl RulesCache {
-    fn of(
-        &mut self,
-        spec: &TaskSpec,
-        endpoint: Option<&EndpointSpec>,
-        features: Features,
-    ) -> Arc<PlacementRules> {
+    fn of(&mut self, spec: &TaskSpec, features: Features) -> Arc<PlacementRules> {
         self.key.clear();
-        write_key(spec, endpoint, features, &mut self.key);
+        write_key(spec, features, &mut self.key);
         if let Some(rules) = self.all.get(&self.key) {
             return rules.clone();
         }
@@ -279,12 +270,7 @@ impl RulesCache {
 }
 
 /// Writes a key for everything that determines which node classes are suitable, and how tasks are spread over them.
-fn write_key(
-    spec: &TaskSpec,
-    endpoint: Option<&EndpointSpec>,
-    features: Features,
-    key: &mut String,
-) {
+fn write_key(spec: &TaskSpec, features: Features, key: &mut String) {
     let mut add = |mark: char, parts: &[&str]| {
         key.push(mark);
         parts.iter().for_each(|part| push_part(key, part));
@@ -307,10 +293,7 @@ fn write_key(
     if filter::needs_privileges(spec) {
         add('a', &[]);
     }
-    for feature in filter::needed_features(spec, endpoint)
-        .iter()
-        .chain(features.iter())
-    {
+    for feature in features.iter() {
         add('f', &[feature.name()]);
     }
 }

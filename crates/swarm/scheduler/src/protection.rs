@@ -52,7 +52,7 @@ impl Mounter<'_> {
     }
 }
 
-/// The stack to which a service's labels are confined, if any. While older managers remain, a deployer's service is
+/// The stack to which a service's labels are confined, if any. In a spec from before 0.5.0, a deployer's service is
 /// marked only in its template, and only if that has a named volume. So a service without a named volume is always
 /// confined to its stack, because its earlier tasks may still have one.
 fn deployers_stack(spec: &ServiceSpec) -> Option<&str> {

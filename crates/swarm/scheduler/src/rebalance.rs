@@ -7,7 +7,7 @@ use crate::one_host::sum;
 use crate::place::failing_nodes;
 use crate::ports;
 use model::task::Resources;
-use model::{Feature, Mode, Node, NodeId, Service, ServiceId, Task, TaskId, TaskState, Timestamp};
+use model::{Mode, Node, NodeId, Service, ServiceId, Task, TaskId, TaskState, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use store::Store;
@@ -77,9 +77,8 @@ fn rebalance_one<'a>(
     // A service that is held, has canaries or a paused update would be placed by a template that its tasks do not have.
     let is_paused = (service.update_status.as_ref()).is_some_and(|it| it.state.is_paused());
     let waits = service.hold.is_some() || service.canary.is_some() || is_paused;
-    let movable = matches!(service.spec.mode, Mode::Replicated { .. })
-        && !waits
-        && !(view.has(Feature::Weights) && has_local_data(service));
+    let movable =
+        matches!(service.spec.mode, Mode::Replicated { .. }) && !waits && !has_local_data(service);
     if !movable || is_even(view, service, &labels) {
         return;
     }

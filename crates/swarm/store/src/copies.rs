@@ -2,9 +2,10 @@
 
 use crate::Store;
 use crate::indexes::Indexes;
+use crate::since;
 use crate::tables::Tables;
 use model::volume::copies::{Copies, Doubt, VolumeCopy};
-use model::{ClaimState, Feature, Node, Task};
+use model::{ClaimState, Node, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -97,7 +98,7 @@ impl Tables {
             // unsettled copy stays so when it is retired under another name.
             let may_be_newer = (is_first && (is_restored || !copy.is_settled))
                 || unsettled.contains(&(&reported.volume, &reported.mark))
-                || (Feature::LateRounds.is_in(format)
+                || (format >= since::LATE_ROUNDS
                     && self.is_of_late_round(node, reported, is_restored));
             copy.is_settled =
                 is_claimed || !may_be_newer || copy.mark.is_empty() || !self.claims_are_on();

@@ -30,6 +30,7 @@ mod relocations;
 mod removed;
 mod requests;
 mod routes;
+mod since;
 mod size;
 mod snapshot;
 mod stacks;

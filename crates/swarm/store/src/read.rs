@@ -47,8 +47,7 @@ impl Store {
 
     /// The floating address on whose holder the tasks of this job run.
     pub fn address_of_job(&self, job: &Service) -> Option<&model::address::FloatingAddress> {
-        let is_bound = job.spec.mode.is_job() && self.has(model::Feature::AddressChecks);
-        let cluster = self.cluster().filter(|_| is_bound)?;
+        let cluster = self.cluster().filter(|_| job.spec.mode.is_job())?;
         cluster.routing.address_of_job(&job.spec.name)
     }
 

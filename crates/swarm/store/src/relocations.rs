@@ -1,8 +1,9 @@
 //! The history of failovers and moves; see [`model::volume::relocation`].
 
+use crate::since;
 use crate::{Changed, Event, Store};
 use model::volume::relocation::{Cause, FailoverCause, MAX_RELOCATIONS, Relocation};
-use model::{Change, Claim, Feature, Proposal, Task, Timestamp};
+use model::{Change, Claim, Proposal, Task, Timestamp};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +34,7 @@ impl Store {
                 old: Some(old),
                 new: Some(new),
                 ..
-            }) if old.node != new.node && self.has(Feature::Relocations) => {
+            }) if old.node != new.node && self.format >= since::RELOCATIONS => {
                 if let Some(entry) = self.describe_switch(old, new, proposal) {
                     let history = Arc::make_mut(&mut self.relocations);
                     if history.len() == MAX_RELOCATIONS {

@@ -4,7 +4,7 @@ use crate::Store;
 use crate::tables::Tables;
 use model::service::UpdateState;
 use model::stack::{self, RollbackStep, Stack, StackMember, StackOutcome, StackRevision};
-use model::{Feature, Service, ServiceSpec};
+use model::{Service, ServiceSpec};
 use std::sync::Arc;
 
 /// Whether the update of `service` to `spec` is paused or was rolled back.
@@ -50,15 +50,14 @@ impl Store {
         self.tables.services_in(stack)
     }
 
-    /// [`stack::sharing_host`], once all managers know of that.
+    /// See [`stack::sharing_host`].
     pub fn sharing_host<'a>(&self, service: &'a Service) -> Option<&'a str> {
-        stack::sharing_host(&service.spec).filter(|_| self.has(Feature::OneHost))
+        stack::sharing_host(&service.spec)
     }
 
     /// The stacks that have such services.
     pub fn stacks_on_one_host(&self) -> impl Iterator<Item = &str> {
-        let stacks = self.tables.indexes.sharing_host.keys().map(String::as_str);
-        stacks.filter(|_| self.has(Feature::OneHost))
+        self.tables.indexes.sharing_host.keys().map(String::as_str)
     }
 
     /// Those services of one stack, by ID.
@@ -67,7 +66,6 @@ impl Store {
         stack: &str,
     ) -> impl Iterator<Item = &'a Service> + use<'a> {
         let ids = self.tables.indexes.sharing_host.get(stack);
-        let ids = ids.filter(|_| self.has(Feature::OneHost));
         ids.into_iter()
             .flatten()
             .filter_map(|id| self.service(id).map(AsRef::as_ref))

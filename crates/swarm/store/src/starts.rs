@@ -7,7 +7,7 @@ use crate::Store;
 use model::container::Mount;
 use model::start::{Answer, Lack, Registry, Verdict};
 use model::volume::storage::{Declared, Storage};
-use model::{Feature, Node, NodeId, NodeState, Role, Service, ServiceId, ServiceSpec, TaskSpec};
+use model::{Node, NodeId, NodeState, Role, Service, ServiceId, ServiceSpec, TaskSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -207,9 +207,6 @@ impl Store {
         let unknown = |why: &str| {
             format!("it is unknown whether service {service} can start on {host}: {why}")
         };
-        if !node.has(Feature::StartChecks) {
-            return Verdict::NotAsked(unknown("an older version of starling cannot be asked"));
-        }
         let Some((digest, answer)) =
             digest.and_then(|it| Some((it, it.survey.hosts.get(&node.id)?)))
         else {

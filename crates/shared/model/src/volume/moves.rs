@@ -376,8 +376,7 @@ pub enum Order {
         mark: String,
         /// The claim's chain.
         follows: Vec<String>,
-        /// The earlier mark of the copy that the claim has adopted. A volume that still has it gets the claim's. Nodes up to
-        /// 0.6.0 leave that to the next task.
+        /// The earlier mark of the copy that the claim has adopted. A volume that still has it gets the claim's.
         adopted: Option<String>,
     },
     /// The move has failed: delete its copy. Nothing else deletes a sealed copy.
@@ -398,7 +397,7 @@ pub enum Order {
         mark: String,
         /// The name of the retired copy.
         name: String,
-        /// Nodes up to 0.6.0 keep every copy.
+        /// What becomes of the retired copy.
         fate: Fate,
     },
 }

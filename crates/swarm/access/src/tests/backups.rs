@@ -2,7 +2,7 @@
 
 use super::*;
 use model::volume::backup::{BACKUP_LABEL, BEFORE_LABEL, VERIFY_LABEL, VolumeBackupChange};
-use model::{Claim, ClaimState, Feature, TaskState, TaskStatus};
+use model::{Claim, ClaimState, TaskState, TaskStatus};
 
 fn with_command(spec: &mut ServiceSpec) {
     volume(spec, "shop_data");
@@ -98,11 +98,7 @@ fn only_a_new_label_of_volumes_confines_an_admins_service_to_its_stack() {
         let spec = written(world.update(labelled(key, value)));
         [&spec.task.volumes_of, &spec.labels_of].map(|it| it.as_deref() == Some("shop"))
     };
-    let mut world = World::with([labelled(BACKUP_LABEL, "every=1h")]);
-    // Older managers would drop the author of the labels.
-    assert_eq!(marks(&world, BACKUP_LABEL, "every=2h"), [true, false]);
-    let format = Feature::LabelAuthors.format();
-    world.apply(Change::RaiseFormat { format });
+    let world = World::with([labelled(BACKUP_LABEL, "every=1h")]);
     assert_eq!(marks(&world, BACKUP_LABEL, "every=2h"), [true, true]);
     assert_eq!(marks(&world, BACKUP_LABEL, "every=1h"), [false, false]);
     assert_eq!(marks(&world, "tier", "1"), [false, false]);

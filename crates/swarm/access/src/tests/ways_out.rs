@@ -534,13 +534,13 @@ fn credentials_of_a_held_update_that_is_superseded() {
         let service = world.0.service_by_name("shop_web").unwrap();
         service.previous_spec.as_ref()?.registry_auth.clone()
     };
-    let world = superseded(model::Feature::Users.format());
+    let world = superseded(model::feature::Release::OLDEST_IN_SWARM.format());
     assert_eq!(previous(&world), Some(RegistryAuth("mine".into())));
     refused(
         world.update(from("mine.example/app", "admin's")),
         "another registry",
     );
-    // A manager of 0.2.0 applies the same entries. Such a swarm has no users.
+    // The entries of 0.2.0 keep their result. Such a swarm has no users.
     let mixed = superseded(3);
     assert_eq!(previous(&mixed), Some(RegistryAuth("admin's".into())));
 }

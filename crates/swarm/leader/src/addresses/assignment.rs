@@ -3,12 +3,12 @@
 //! Clients may be sent to any holder since the last one that the provider has confirmed, so all of these nodes keep
 //! the address. They are recorded in the log, so that they also keep it through an election or a restart.
 
-use super::rank::{self, Grade, choose, is_known, may_hold};
+use super::rank::{self, Grade, choose, is_known};
 use crate::Leader;
 use crate::providers::{call_of, failed_move, is_pending};
 use model::address::FloatingAddress;
 use model::routing::RoutingChange;
-use model::{Change, Feature, NodeId, NodeState, Timestamp};
+use model::{Change, NodeId, NodeState, Timestamp};
 use std::time::Duration;
 use store::Store;
 
@@ -23,12 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(6);
 const RETURN_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The value of `former_holders` after the address has moved from its present holder to `to`.
-pub(super) fn former_holders(
-    view: &Store,
-    old: &FloatingAddress,
-    to: Option<&NodeId>,
-) -> Vec<NodeId> {
-    if to.is_none() || old.spec.provider.is_empty() || !view.has(Feature::ProviderChecks) {
+pub(super) fn former_holders(old: &FloatingAddress, to: Option<&NodeId>) -> Vec<NodeId> {
+    if to.is_none() || old.spec.provider.is_empty() {
         return Vec::new();
     }
     let mut all = old.former_holders.clone();
@@ -89,7 +85,7 @@ pub fn obstacle(view: &Store, address: &FloatingAddress) -> Option<(&'static str
         .nodes()
         .filter(|it| is_known(view, address, it) == Some(false));
     let is_cause = unknown.any(|node| {
-        Some(&node.id) != holder && node.status.state == NodeState::Ready && may_hold(address, node)
+        Some(&node.id) != holder && node.status.state == NodeState::Ready && address.admits(node)
     });
     (is_cause && choose(view, address, holder).is_none()).then_some((
         "its provider knows no other node that may hold it",
@@ -124,7 +120,7 @@ impl Leader {
         let first = address.former_holders.first()?;
         let node = view.node(first)?;
         let said = self.said(address, first).filter(|_| self.hears(first))?;
-        (may_hold(address, node) && rank::grade(view, address, node, said) <= Grade::Paused)
+        (address.admits(node) && rank::grade(view, address, node, said) <= Grade::Paused)
             .then_some(first)
     }
 }

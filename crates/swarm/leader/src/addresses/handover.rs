@@ -2,12 +2,12 @@
 //!
 //! The log has the new holder from the start, and only what the nodes are told lags behind. So a new leader simply
 //! completes the move. An address with a job is on both nodes until that has assigned it, because the provider decides
-//! which of them gets the traffic. [`super::assignment`] does that for providers, unless a manager of 0.5.0 remains.
+//! which of them gets the traffic. [`super::assignment`] does that for providers.
 
 use super::{Addresses, Seen, all};
 use crate::{Leader, Step};
 use model::address::{AddressSpec, FINISH_LIMIT, FloatingAddress, HeldAddress, PAUSE_LIMIT};
-use model::{Feature, NodeId, TaskState, Timestamp};
+use model::{NodeId, TaskState, Timestamp};
 use std::time::Duration;
 use store::Store;
 
@@ -61,9 +61,7 @@ impl Addresses {
                 self.is_handed_over(address),
                 address.holder.as_ref() == Some(node),
             );
-            if has_no_handovers(view, address)
-                && (is_holder || address.former_holders.contains(node))
-            {
+            if has_no_handovers(address) && (is_holder || address.former_holders.contains(node)) {
                 return Some(held(&address.spec, NO_RIVALS));
             }
             if is_holder {
@@ -125,10 +123,7 @@ impl Leader {
                 generation,
                 until: step.now + limit,
             };
-            if !was_faulty
-                && !has_no_handovers(step.view, address)
-                && self.goes_on(step, address, &handover)
-            {
+            if !was_faulty && !has_no_handovers(address) && self.goes_on(step, address, &handover) {
                 self.addresses.concerned.insert(handover.from.clone());
                 self.addresses.memory.entry(ip).or_default().handover = Some(handover);
             }
@@ -157,7 +152,6 @@ impl Leader {
     fn goes_on(&self, step: &Step<'_>, address: &FloatingAddress, handover: &Handover) -> bool {
         let (from, ip) = (&handover.from, address.spec.address.addr());
         let session = self.sessions.get(from);
-        let session = session.filter(|it| it.description.features.has(Feature::AddressChecks));
         let status = session.and_then(|it| it.router_status.as_ref());
         let is_done = status
             .is_none_or(|it| it.failing || it.refused.contains(&ip) || it.finished.contains(&ip));
@@ -165,18 +159,15 @@ impl Leader {
         let is_gone = !self.hears(from) || self.liveness.is_leaving(from);
         let is_awaited = match address.spec.is_on_link() {
             true => step.view.has_routes(),
-            false => {
-                job_is_pending(step.view, address)
-                    || crate::providers::is_pending(step.view, address)
-            }
+            false => job_is_pending(step.view, address),
         };
         let has_moved = address.holder.as_ref().is_some_and(|it| it != from);
         has_moved && is_awaited && !is_done && !is_gone && step.now < handover.until
     }
 }
 
-fn has_no_handovers(view: &Store, address: &FloatingAddress) -> bool {
-    !address.spec.provider.is_empty() && view.has(Feature::ProviderChecks)
+fn has_no_handovers(address: &FloatingAddress) -> bool {
+    !address.spec.provider.is_empty()
 }
 
 pub(super) fn job_is_pending(view: &Store, address: &FloatingAddress) -> bool {

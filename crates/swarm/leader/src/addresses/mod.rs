@@ -17,13 +17,13 @@ pub use assignment::obstacle;
 pub(crate) use assignment::stuck_at;
 pub use change::moved;
 pub use rank::choose;
-pub(crate) use rank::{is_known, may_hold};
+pub(crate) use rank::is_known;
 
 use super::liveness::{self, Liveness};
 use super::{Leader, Output, ProbeKind, ProposalToken, SessionId, Step};
 use model::address::FloatingAddress;
 use model::node::Away;
-use model::{Change, Feature, Node, NodeId, NodeState, Proposal, Timestamp};
+use model::{Change, Node, NodeId, NodeState, Proposal, Timestamp};
 use rank::{Grade, Load, Said};
 use serving::{Fault, Serving};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,9 +32,6 @@ use std::time::Duration;
 use store::{Event, Store};
 use watch::Watches;
 
-/// After this many refused proposals in a row, an address moves without its job. One is not enough, because it may
-/// only have collided with an update of the job.
-const ATTEMPTS_WITH_JOB: u32 = 2;
 /// How long an address does not return to a node at which it got no answer, if its next holder gives no answer either. The
 /// cause then moves with the address, like a flood of requests, and each further move would only break all connections.
 const HOLD_DOWN: Duration = Duration::from_secs(15 * 60);
@@ -48,7 +45,7 @@ const NOT_ADDED: &str = "cannot add it (see 'starling swarm doctor')";
 pub(super) struct Addresses {
     /// Whether nothing has happened since the loop last ran.
     is_settled: bool,
-    under_way: BTreeMap<ProposalToken, IpAddr>,
+    under_way: BTreeSet<ProposalToken>,
     memory: BTreeMap<IpAddr, Memory>,
     pub(super) holders: Watches,
     /// When the holders are checked next.
@@ -64,8 +61,6 @@ struct Memory {
     /// The nodes that could not hold the address, each with the session in which it reported that. A node stops
     /// reporting it when the address leaves, so without this record two such nodes would pass the address back and forth.
     refused_by: BTreeMap<NodeId, SessionId>,
-    /// The proposals in a row that were refused.
-    failures: u32,
     serving: Serving,
     /// The former holders at which clients got no answer, and when. A node is removed from here only when it holds
     /// the address again.
@@ -117,16 +112,10 @@ impl Addresses {
     }
 
     /// Takes the outcome of a proposal. Returns whether it was this loop's.
-    pub(super) fn settle(&mut self, token: ProposalToken, is_applied: bool) -> bool {
-        let Some(address) = self.under_way.remove(&token) else {
+    pub(super) fn settle(&mut self, token: ProposalToken) -> bool {
+        if !self.under_way.remove(&token) {
             return false;
-        };
-        let failures = &mut self.memory.entry(address).or_default().failures;
-        *failures = if is_applied {
-            0
-        } else {
-            failures.saturating_add(1)
-        };
+        }
         self.reconsider();
         true
     }
@@ -183,8 +172,7 @@ impl Leader {
                     changes,
                 };
                 let token = self.propose(step, proposal);
-                let ip = address.spec.address.addr();
-                self.addresses.under_way.insert(token, ip);
+                self.addresses.under_way.insert(token);
             }
         }
     }
@@ -245,7 +233,7 @@ impl Leader {
             (Some(_), None) => None,
             (None, None) => return None,
         };
-        change::shown(view, address, flaw)
+        change::shown(address, flaw)
     }
 
     /// What a node has said on its session; `None` if it has none or is shutting down.
@@ -341,12 +329,7 @@ impl Leader {
             None => "no node held it".to_owned(),
         };
         load.shift(holder, &to);
-        Some(
-            match memory.is_some_and(|it| it.failures >= ATTEMPTS_WITH_JOB) {
-                true => change::moved_without_job(view, address, to, &reason, now),
-                false => moved(view, address, Some(to), &reason, now),
-            },
-        )
+        Some(moved(view, address, Some(to), &reason, now))
     }
 
     /// Why the address should leave `holder`, if it should.
@@ -358,9 +341,6 @@ impl Leader {
         now: Timestamp,
     ) -> Option<Cause> {
         let (status, said) = (&holder.status, self.said(address, &holder.id));
-        if !holder.has(Feature::Addresses) {
-            return Some(Cause::Barred("runs a version without floating addresses"));
-        }
         if !address.admits(holder) {
             return Some(Cause::Barred("no longer matches the constraints"));
         }

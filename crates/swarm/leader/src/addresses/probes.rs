@@ -6,7 +6,7 @@ use crate::requests::reply;
 use crate::{Leader, Output, RequestToken, Step};
 use model::address::{AddressSpec, FloatingAddress, HeldAddress, MAX_ADDRESSES, ProbedAddress};
 use model::control::{ControlError, WriteRequest};
-use model::{Feature, NodeId, Timestamp};
+use model::{NodeId, Timestamp};
 use std::time::Duration;
 use store::Store;
 
@@ -76,10 +76,8 @@ impl Leader {
             spec: spec.clone(),
             ..FloatingAddress::default()
         };
-        let said = |id: &NodeId| {
-            let features = self.sessions.get(id)?.description.features;
-            (features.has(Feature::AddressChecks) && self.hears(id)).then(Said::default)
-        };
+        let said =
+            |id: &NodeId| (self.sessions.contains_key(id) && self.hears(id)).then(Said::default);
         rank::best(view, &address, &Load::of(view), said).map(|(node, _)| node)
     }
 

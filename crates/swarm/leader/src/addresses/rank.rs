@@ -1,7 +1,7 @@
 //! Which node suits a floating address best.
 
 use model::address::FloatingAddress;
-use model::{Availability, Feature, Node, NodeId, NodeState};
+use model::{Availability, Node, NodeId, NodeState};
 use std::collections::BTreeMap;
 use store::Store;
 
@@ -91,7 +91,7 @@ pub(super) fn best(
         let said = said(&node.id)?;
         let is_ready = node.status.state == NodeState::Ready;
         let held = load.0.get(&node.id).copied().unwrap_or_default();
-        (is_ready && may_hold(address, node)).then(|| {
+        (is_ready && address.admits(node)).then(|| {
             let is_unsure = is_known(view, address, node).is_none();
             (
                 grade(view, address, node, said),
@@ -103,10 +103,6 @@ pub(super) fn best(
         })
     });
     ranked.min().map(|(grade, .., id)| (id.clone(), grade))
-}
-
-pub(crate) fn may_hold(address: &FloatingAddress, node: &Node) -> bool {
-    node.has(Feature::Addresses) && address.admits(node)
 }
 
 pub(super) fn grade(view: &Store, address: &FloatingAddress, node: &Node, said: Said) -> Grade {
@@ -135,10 +131,8 @@ pub(super) fn grade(view: &Store, address: &FloatingAddress, node: &Node, said: 
 
 /// Why no node holds the address. It depends only on the replicated state, so an election does not change it.
 pub(super) fn why_none(view: &Store, address: &FloatingAddress) -> &'static str {
-    if view.nodes().any(|node| may_hold(address, node)) {
+    if view.nodes().any(|node| address.admits(node)) {
         "no node that may hold it is ready"
-    } else if view.nodes().any(|node| address.admits(node)) {
-        "the nodes that match its constraints run a version without floating addresses: upgrade one"
     } else {
         "no node matches its constraints: label a node, or add the address again with other constraints"
     }

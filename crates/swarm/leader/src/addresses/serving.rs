@@ -13,7 +13,7 @@ use crate::{Leader, Output, RouterAnswer, RouterCheck, Step};
 use model::address::FloatingAddress;
 use model::node::Away;
 use model::route::HTTP_PORT;
-use model::{Feature, Node, NodeId, NodeState, Task, Timestamp};
+use model::{Node, NodeId, NodeState, Task, Timestamp};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -76,13 +76,13 @@ pub(super) struct Serving {
     is_behind: bool,
 }
 
-/// The holder of the address, unless it is down, or its version does not support checks.
+/// The holder of the address, unless it is down.
 pub(super) fn checked_holder<'a>(
     view: &'a Store,
     address: &FloatingAddress,
 ) -> Option<&'a Arc<Node>> {
     let node = view.node(address.holder.as_ref()?)?;
-    (node.has(Feature::AddressChecks) && node.status.state != NodeState::Down).then_some(node)
+    (node.status.state != NodeState::Down).then_some(node)
 }
 
 fn is_on_ingress(view: &Store, task: &Task) -> bool {

@@ -8,7 +8,7 @@ use super::serving::{Fault, checked_holder};
 use super::{all, handover};
 use crate::{Leader, Step, liveness};
 use model::address::{FloatingAddress, TaskChecks};
-use model::{Feature, Node, NodeId, Timestamp};
+use model::{Node, NodeId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::Store;
@@ -107,8 +107,7 @@ impl Leader {
 
     /// Whether clients should get answers at the address by now.
     fn is_in_place(&self, view: &Store, address: &FloatingAddress) -> bool {
-        view.has(Feature::ProviderChecks)
-            && checked_holder(view, address).is_some_and(|it| crate::routing::runs_router(view, it))
+        checked_holder(view, address).is_some_and(|it| crate::routing::runs_router(view, it))
             && address.former_holders.is_empty()
             && self.addresses.handover(address).is_none()
             && !handover::job_is_pending(view, address)
@@ -127,16 +126,14 @@ impl Leader {
             return witnesses.nodes.clear();
         }
         let can_check = |id: &NodeId| {
-            let session = self.sessions.get(id).filter(|_| self.hears(id));
-            session.is_some_and(|it| it.description.features.has(Feature::ProviderChecks))
-                && address.holder.as_ref() != Some(id)
+            self.sessions.contains_key(id) && self.hears(id) && address.holder.as_ref() != Some(id)
         };
         if step.now < witnesses.chooses_at && witnesses.nodes.iter().all(can_check) {
             return;
         }
         let rank = |node: &Node| {
             let grade = rank::grade(view, address, node, self.said(address, &node.id)?);
-            let is_unfit = !rank::may_hold(address, node) || grade > Grade::Paused;
+            let is_unfit = !address.admits(node) || grade > Grade::Paused;
             Some((
                 is_unfit,
                 !witnesses.nodes.contains(&node.id),

@@ -4,11 +4,11 @@ use super::News;
 use super::advice::Question;
 use super::limits::{self, DAY, MAX_WEEKLY_CERTIFICATES, WEEK};
 use super::sources::{Source, pause, sources};
+use model::Timestamp;
 use model::routing::RoutingSettings;
 use model::site_certificate::{
     AcmeAccount, CertificateChange, Issued, Order, OrderFailure, PrivateKey, SiteCertificate,
 };
-use model::{Feature, Timestamp};
 use std::time::Duration;
 use store::Store;
 
@@ -233,9 +233,7 @@ impl Attempt {
         let mut site = self.site(view)?;
         let order = site.order.as_mut()?;
         order.txt.clear();
-        if view.has(Feature::OrderDetails) {
-            order.token = token;
-        }
+        order.token = token;
         let next = Attempt {
             order: order.clone(),
             uses_dns: false,
@@ -251,7 +249,7 @@ impl Attempt {
         order.url = url;
         if self.uses_dns {
             order.txt = token;
-        } else if view.has(Feature::OrderDetails) {
+        } else {
             order.token = token;
         }
         Some(put(site))
@@ -265,7 +263,7 @@ impl Attempt {
         now: Timestamp,
     ) -> Option<CertificateChange> {
         let mut site = self.site(view)?;
-        count_certificate(view, &mut site, &self.order.directory, now);
+        count_certificate(&mut site, &self.order.directory, now);
         Some(signed(site, issued))
     }
 
@@ -287,7 +285,7 @@ impl Attempt {
         let is_open = failure.kind == FailureKind::Transient && !order.url.is_empty();
         let is_given_up = is_open && now.since(order.begun_at) > MAX_ORDER_AGE;
         if is_given_up || failure.kind == FailureKind::Unusable {
-            count_certificate(view, &mut site, &order.directory, now);
+            count_certificate(&mut site, &order.directory, now);
         }
         if is_given_up || !is_open {
             site.order = None;
@@ -306,12 +304,8 @@ impl Attempt {
     }
 }
 
-fn count_certificate(view: &Store, site: &mut SiteCertificate, directory: &str, now: Timestamp) {
-    let has_directories = view.has(Feature::OrderDetails);
-    let is_kept = |at: Timestamp, by: &str| {
-        now.since(at) <= WEEK && (has_directories || by.is_empty() || by == directory)
-    };
-    let kept = site.counted().filter(|(at, by)| is_kept(*at, by));
+fn count_certificate(site: &mut SiteCertificate, directory: &str, now: Timestamp) {
+    let kept = site.counted().filter(|(at, _)| now.since(*at) <= WEEK);
     let mut all = Vec::from_iter(
         kept.chain([(now, directory)])
             .map(|(at, by)| (at, by.to_owned())),
@@ -325,7 +319,4 @@ fn count_certificate(view: &Store, site: &mut SiteCertificate, directory: &str, 
     }
     all.drain(..all.len().saturating_sub(MAX_HISTORY));
     (site.history, site.history_directories) = all.into_iter().unzip();
-    if !has_directories {
-        site.history_directories.clear();
-    }
 }

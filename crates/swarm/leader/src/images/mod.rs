@@ -92,7 +92,7 @@ impl Directory {
         self.nodes.remove(node);
     }
 
-    /// The port of each node that has reported; 0 if it could not listen. Older versions never report.
+    /// The port of each node that has reported; 0 if it could not listen.
     pub fn ports(&self) -> BTreeMap<NodeId, u16> {
         let port = |(id, it): (&NodeId, &Reporter)| (id.clone(), it.holdings.port);
         self.nodes.iter().map(port).collect()

@@ -15,8 +15,6 @@ const _: () = assert!(
 );
 /// The turns take up this first part of the window. The rest lets a slow leader catch up before any attempt is repeated.
 const BUSY_PART: f64 = 0.25;
-/// Until the log has this format, the next leader may be one that waits neither for turns nor for rarer heartbeats.
-const FORMAT_WITH_TURNS: u32 = model::Feature::Turns.format();
 /// The interval for the leader's own agent, whose silence the leader tolerates for much longer. These heartbeats are most
 /// of what an idle lone manager does.
 const OWN_HEARTBEAT_PERIOD: Duration = Duration::from_millis(2500);
@@ -57,13 +55,9 @@ pub struct Pace {
 impl Swarm {
     /// Reads it from the replicated state.
     pub fn of(view: &store::Store, limits: &Limits) -> Swarm {
-        let period = heartbeat_period(view, limits);
         Swarm {
-            period: match view.format() < FORMAT_WITH_TURNS {
-                true => period.min(HEARTBEAT_PERIOD),
-                false => period,
-            },
-            window: window(view.nodes().len(), view.format()),
+            period: heartbeat_period(view, limits),
+            window: window(view.nodes().len()),
         }
     }
 
@@ -91,9 +85,9 @@ impl Swarm {
 
 /// The time for the turns of all nodes. They are rounded down to two significant bits, because each change is a message
 /// to all nodes.
-pub fn window(nodes: usize, format: u32) -> Duration {
+pub fn window(nodes: usize) -> Duration {
     let turns = nodes.saturating_sub(PROMPT_SESSIONS);
-    if turns == 0 || format < FORMAT_WITH_TURNS {
+    if turns == 0 {
         return Duration::ZERO;
     }
     let dropped = turns.ilog2().saturating_sub(1);
@@ -105,11 +99,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn turns_are_spread_over_the_window_unless_an_older_manager_may_lead() {
-        assert_eq!(window(5000, FORMAT_WITH_TURNS - 1), Duration::ZERO);
+    fn turns_are_spread_over_the_window() {
         let swarm = Swarm {
             period: Duration::from_secs(1),
-            window: window(5000, FORMAT_WITH_TURNS),
+            window: window(5000),
         };
         let mut quarters = [0; 4];
         for node in 0..1000 {

@@ -83,9 +83,7 @@ pub fn goals(view: &Store, provider: &Provider) -> Option<Vec<Goal>> {
         }
     }
     all.extend(challenges.into_values());
-    if view.has(model::Feature::ProviderChecks) {
-        all.extend(spec.zones.iter().map(|it| of_zone(it)));
-    }
+    all.extend(spec.zones.iter().map(|it| of_zone(it)));
     Some(all)
 }
 
@@ -204,12 +202,7 @@ fn of_record(view: &Store, provider: &Provider, name: &str) -> Option<Goal> {
             !is_present,
             address,
         );
-        (serves
-            && fits
-            && status.away != Away::Host
-            && settings.admits(node)
-            && node.has(model::Feature::Routes))
-        .then_some(rank)
+        (serves && fits && status.away != Away::Host && settings.admits(node)).then_some(rank)
     };
     let best = view.nodes().filter_map(|it| rank(it)).min();
     best.map(|(.., address)| Goal {

@@ -1,7 +1,6 @@
 //! Decides when a node is looked up at its provider, so that an unknown node is noticed before a failover needs it.
 
 use super::MAX_RETRY_AFTER;
-use crate::addresses::may_hold;
 use crate::notify::Undelivered;
 use model::provider::{MAX_SERVERS, Provider, ProviderSpec, Server, server_name};
 use model::{Node, NodeId, Timestamp};
@@ -24,7 +23,7 @@ pub fn possible_holders(view: &Store, provider: &Provider) -> Vec<Arc<Node>> {
         .flat_map(|it| &it.routing.addresses);
     let addresses = Vec::from_iter(addresses.filter(|it| it.spec.provider == provider.spec.name));
     let nodes = view.nodes().take_while(|_| !addresses.is_empty());
-    let nodes = nodes.filter(|node| addresses.iter().any(|it| may_hold(it, node)));
+    let nodes = nodes.filter(|node| addresses.iter().any(|it| it.admits(node)));
     nodes.take(MAX_SERVERS).cloned().collect()
 }
 

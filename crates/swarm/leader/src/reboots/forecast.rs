@@ -6,10 +6,9 @@ use super::receivers::{IsLater, begin_move, better_standby, in_order, lack_of_me
 use super::services::{Departure, pauses_for_move};
 use super::steps::set_availability;
 use crate::volumes::standbys::unsuited;
-use model::feature::Outdated;
 use model::reboot::{Forecast, Selection};
 use model::start::Verdict;
-use model::{Availability, Claim, Feature, IdSource, Intent, Node, NodeId, NodeState};
+use model::{Availability, Claim, IdSource, Intent, Node, NodeId, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -198,9 +197,6 @@ pub(super) fn predict(
 
 /// Why the host would not obey an order to reboot, if so.
 pub(super) fn refusal(facts: &Facts, node: &Node) -> Option<String> {
-    if !node.has(Feature::Reboots) {
-        return Some(Outdated::Node(node.hostname()).refusal(Feature::Reboots.name()));
-    }
     let why = match facts.hosts.get(&node.id) {
         None => "it does not answer: see 'starling node ls'",
         Some(status) if !status.is_allowed => {

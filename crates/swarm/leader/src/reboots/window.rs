@@ -5,7 +5,7 @@ use super::{Action, Facts, forecast, new_run, replace_run};
 use model::reboot::{MAX_HOSTS, Reboots, Run, Step, Window};
 use model::schedule::JobSchedule;
 use model::validate::Invalid;
-use model::{Feature, IdSource, Node, Timestamp};
+use model::{IdSource, Node, Timestamp};
 use orchestrator::Calendar;
 use std::time::Duration;
 use store::Store;
@@ -66,11 +66,7 @@ pub(super) fn decide(view: &Store, facts: &Facts, ids: &mut dyn IdSource) -> Act
     let others = asking.iter().filter(|it| it.id != node.id).take(MAX_HOSTS);
     let run = Run {
         is_scheduled: true,
-        asking: Vec::from_iter(
-            others
-                .filter(|_| view.has(Feature::RebootQueues))
-                .map(|it| it.id.clone()),
-        ),
+        asking: Vec::from_iter(others.map(|it| it.id.clone())),
         began_at: earlier.map_or(now, |run| run.began_at),
         done,
         ..new_run(vec![super::host(node)], window.options, now, ids)

@@ -1,19 +1,16 @@
 //! The audit record of a request. It is part of the request's proposal, so it is committed with the change or not at
 //! all, and only once.
 
-use super::{Planned, RequestContext, ensure_managers_have};
+use super::RequestContext;
 use model::audit::{AuditRecord, object_name};
-use model::control::{WriteRequest, Written};
+use model::control::WriteRequest;
 use model::describe::Object;
-use model::{Change, Feature, ServiceId};
+use model::{Change, ServiceId};
 use std::sync::Arc;
 use store::Store;
 
-/// The change that records `request`, unless no user made it or an older manager could not read it.
+/// The change that records `request`, unless no user made it.
 pub(super) fn record(context: &RequestContext<'_>, request: &WriteRequest) -> Option<Change> {
-    if !context.view.has(Feature::Audit) {
-        return None;
-    }
     let described = request.write.describe();
     Some(Change::Audit(Arc::new(AuditRecord {
         at: context.now,
@@ -34,12 +31,6 @@ pub(super) fn predicted_record(context: &RequestContext<'_>) -> Option<Change> {
         action: String::new(),
         object: String::new(),
     })))
-}
-
-/// Decides [`model::control::Write::Record`], whose only change is its record.
-pub(super) fn record_only(context: &RequestContext<'_>) -> Planned {
-    ensure_managers_have(context.view, Feature::Audit)?;
-    Ok((Vec::new(), Written::Done))
 }
 
 /// The names of the objects of a write.

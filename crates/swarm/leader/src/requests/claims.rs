@@ -6,7 +6,7 @@ use crate::volumes::copies::settle_all;
 use model::control::Written;
 use model::volume::copies::{VolumeCopy, chain};
 use model::volume::standby::StandbyChange;
-use model::{Change, Claim, ClaimState, Feature, Intent, Mark, NodeId, Task, TaskState};
+use model::{Change, Claim, ClaimState, Intent, Mark, NodeId, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -20,14 +20,6 @@ pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
             service,
             ..
         } = &claim;
-        if !view
-            .node(&claim.node)
-            .is_some_and(|node| node.has(Feature::Claims))
-        {
-            return precondition(format!(
-                "node {host} has the volume {volume} of service {service}, and runs a version of starling that does not know volume claims: upgrade it first"
-            ));
-        }
         if let Some(other) = claims.get(volume).filter(|other| other.node != claim.node) {
             return precondition(format!(
                 "service {service} on {host} and service {} on {} have different volumes that are both named {volume}, and a claim is for one: give one of the mounts another name, or the label {}=false",
@@ -82,17 +74,13 @@ pub(super) fn create(
         changes.extend(remove(view, old, old.node == node.id)?);
         new.service.clone_from(&old.service);
         new.inherit(old);
-        new.origin = old
-            .next_origin()
-            .filter(|_| view.has(Feature::BackupHistories));
-        if view.has(Feature::Copies) {
-            // The chosen copy's mark goes near the start, so that it fits even into a full chain. A node reopens a
-            // copy that a move has left only if the chain has its mark.
-            let chosen = node.copies.list.iter().find(|copy| copy.name == volume);
-            let replaced = VolumeCopy::of(old);
-            let nearest = [&replaced].into_iter().chain(chosen).map(|copy| &copy.mark);
-            new.follows = chain(new.mark.as_str(), nearest.chain(&replaced.follows));
-        }
+        new.origin = old.next_origin();
+        // The chosen copy's mark goes near the start, so that it fits even into a full chain. A node reopens a
+        // copy that a move has left only if the chain has its mark.
+        let chosen = node.copies.list.iter().find(|copy| copy.name == volume);
+        let replaced = VolumeCopy::of(old);
+        let nearest = [&replaced].into_iter().chain(chosen).map(|copy| &copy.mark);
+        new.follows = chain(new.mark.as_str(), nearest.chain(&replaced.follows));
     }
     changes.push(Change::CreateClaim(Box::new(new)));
     Ok((changes, Written::Done))

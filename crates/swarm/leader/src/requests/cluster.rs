@@ -3,7 +3,7 @@
 use super::{Planned, RequestContext, claims, in_sequence, not_found};
 use model::cluster::{CLUSTER_NAME, JoinSecret};
 use model::control::Written;
-use model::{Change, ClusterSpec, Feature, IdSource, id, validate};
+use model::{Change, ClusterSpec, IdSource, id, validate};
 
 /// The secret part of a new join token.
 pub(crate) fn new_secret(ids: &mut dyn IdSource) -> JoinSecret {
@@ -22,15 +22,6 @@ pub(super) fn update(
     };
     validate::cluster(&spec)?;
     super::users::check_port(context.view, cluster.spec.api_port, spec.api_port)?;
-    if spec.log_driver.is_some() && spec.log_driver != cluster.spec.log_driver {
-        super::networks::ensure_all_nodes_have(context, Feature::DefaultLogDriver)?;
-    }
-    if spec.routing != cluster.spec.routing {
-        super::ensure_managers_have(context.view, Feature::Routes)?;
-    }
-    if spec.routing.acme_binding.is_some() {
-        super::ensure_managers_have(context.view, Feature::AccountBindings)?;
-    }
     in_sequence(cluster.meta.version, version)?;
     let adopted = match spec.volume_claims && !cluster.spec.volume_claims {
         true => claims::adopt(context.view)?,

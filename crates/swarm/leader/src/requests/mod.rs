@@ -30,8 +30,7 @@ use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest, Written};
 use model::routing::RoutingWrite;
 use model::{
-    Change, Feature, IdSource, Network, Proposal, Refusal, Service, ServiceSpec, Timestamp,
-    validate,
+    Change, IdSource, Network, Proposal, Refusal, Service, ServiceSpec, Timestamp, validate,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
@@ -134,14 +133,6 @@ pub(crate) fn in_sequence(is: u64, read: u64) -> Result<(), Rejected> {
         Ok(())
     } else {
         Err(Rejected(ControlError::OutOfSequence))
-    }
-}
-
-/// Checks that no manager lacks `feature`.
-fn ensure_managers_have(view: &Store, feature: Feature) -> Result<(), Rejected> {
-    match view.has(feature) {
-        true => Ok(()),
-        false => precondition(view.refusal_by_managers(feature.name())),
     }
 }
 
@@ -413,11 +404,6 @@ pub(crate) fn predict(context: &mut RequestContext<'_>, write: Write) -> Planned
 
 /// Computes the changes for a request, or rejects it. Does not modify the state.
 pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned {
-    if let Write::Routing(_) = write
-        && let Some(feature) = write.describe().feature
-    {
-        ensure_managers_have(context.view, feature)?;
-    }
     match write {
         Write::CreateService(spec) => services::create(context, spec),
         Write::UpdateService { id, version, spec } => services::update(context, id, version, spec),
@@ -431,7 +417,7 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
         Write::Stack(write) => stacks::write(context, write),
         Write::RestartTasks(tasks) => tasks::restart(context, tasks),
         Write::Rebalance(services) => tasks::rebalance(context, services),
-        Write::Record { .. } => audit::record_only(context),
+        Write::Record { .. } => Ok((Vec::new(), Written::Done)),
         Write::CreateSecretOrConfig { kind, spec } => {
             secrets_and_configs::create(context, kind, spec)
         }

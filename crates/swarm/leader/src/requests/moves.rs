@@ -145,6 +145,10 @@ pub(super) fn cancel(context: &RequestContext<'_>, volume: &str) -> Planned {
         ));
     };
     let (id, error) = (moving.id.clone(), Move::CANCELED.into());
-    let fail = crate::volumes::moves::failure(context.view, id, Fault::Canceled, error);
+    let fail = MoveChange::Fail {
+        id,
+        fault: Fault::Canceled,
+        error,
+    };
     Ok((vec![Change::Move(fail)], Written::Done))
 }

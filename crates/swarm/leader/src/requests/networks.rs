@@ -4,11 +4,10 @@ use super::{FOREIGN_SERVICE, Planned, Rejected, RequestContext, invalid, not_fou
 use allocator::NetworkError;
 use model::actor::UserRole;
 use model::control::{ControlError, Written};
-use model::feature::NeededBy;
 use model::network::{Port, Protocol, PublishMode};
 use model::{
-    Change, Feature, Network, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec,
-    TaskSpec, validate,
+    Change, Network, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec, TaskSpec,
+    validate,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -141,11 +140,6 @@ pub(super) fn remove(context: &RequestContext<'_>, id: NetworkId) -> Planned {
     Ok((vec![Change::RemoveNetwork { id }], Written::Done))
 }
 
-fn publishes(spec: &ServiceSpec) -> bool {
-    let endpoint = spec.endpoint.as_ref();
-    endpoint.is_some_and(|endpoint| endpoint.publishes_everywhere())
-}
-
 /// Resolves the network names in a spec to IDs. Also returns the changes that must precede it: a published port or a
 /// route needs the ingress network.
 pub(super) fn connect(
@@ -153,11 +147,6 @@ pub(super) fn connect(
     service: Option<&ServiceId>,
     spec: Arc<ServiceSpec>,
 ) -> Result<(Vec<Change>, Arc<ServiceSpec>), Rejected> {
-    let used = spec.task.features();
-    let used = used.with(Feature::PublishedPorts, publishes(&spec));
-    for feature in used.needed_by(NeededBy::AllNodes) {
-        ensure_all_nodes_have(context, feature)?;
-    }
     ports_are_free(context, service, &spec)?;
     let before = match spec.joins_ingress() {
         true => usable_ingress(context)?,
@@ -199,11 +188,6 @@ pub(crate) fn before_switch(
     context: &mut RequestContext<'_>,
     encrypt: bool,
 ) -> Result<Vec<Change>, Rejected> {
-    super::ensure_managers_have(context.view, Feature::Encryption)?;
-    // An older node that has joined meanwhile must not prevent taking a change back.
-    if !context.view.encryption().is_switching() {
-        ensure_all_nodes_have(context, Feature::Encryption)?;
-    }
     if encrypt {
         all_can_encrypt(context)?;
     }
@@ -239,18 +223,6 @@ fn all_can_encrypt(context: &RequestContext<'_>) -> Result<(), Rejected> {
             "node {} cannot encrypt packets: its kernel needs IPv6, and WireGuard or /dev/net/tun, and it needs this version of starling",
             plain.hostname
         )),
-        None => Ok(()),
-    }
-}
-
-/// Checks that no node lacks `feature`. A task there would fail, or run without it.
-pub(super) fn ensure_all_nodes_have(
-    context: &RequestContext<'_>,
-    feature: Feature,
-) -> Result<(), Rejected> {
-    let mut nodes = context.view.nodes();
-    match nodes.find(|node| node.description.is_some() && !node.has(feature)) {
-        Some(old) => precondition(old.refusal_as_outdated(feature.name())),
         None => Ok(()),
     }
 }

@@ -1,11 +1,8 @@
 //! `service run`: creates the job of a [one-off task](model::one_off).
 
-use super::{
-    Planned, Rejected, RequestContext, ensure_managers_have, invalid, not_found, precondition,
-    services,
-};
+use super::{Planned, Rejected, RequestContext, invalid, not_found, precondition, services};
 use model::one_off::OneOff;
-use model::{Feature, NodeId, Service, ServiceId, Task, validate};
+use model::{NodeId, Service, ServiceId, Task, validate};
 use std::sync::Arc;
 use store::Store;
 
@@ -14,7 +11,6 @@ const MAX_OF_A_SERVICE: usize = 256;
 
 pub(super) fn run(context: &mut RequestContext<'_>, id: &ServiceId, asked: &OneOff) -> Planned {
     let view = context.view;
-    ensure_managers_have(view, Feature::OneOffTasks)?;
     let Some(service) = view.service(id) else {
         return not_found("service", id.as_str());
     };
@@ -32,18 +28,6 @@ pub(super) fn run(context: &mut RequestContext<'_>, id: &ServiceId, asked: &OneO
         true => host_of_data(view, service)?,
         false => None,
     };
-    let volumes = service.spec.local_volumes(id);
-    let claims = volumes.iter().filter_map(|it| view.claim(&it.name));
-    let hosts = claims
-        .filter(|_| asked.with_data)
-        .map(|it| &it.node)
-        .chain(node);
-    if let Some(old) = hosts
-        .filter_map(|it| view.node(it))
-        .find(|it| !it.has(Feature::OneOffTasks))
-    {
-        return precondition(old.refusal_as_outdated(Feature::OneOffTasks.name()));
-    }
     let job = asked.job(service, ServiceId::generate(context.ids).as_str(), node)?;
     validate::size(&job, &[&service.spec])?;
     services::create_resolved(context, Arc::new(job))

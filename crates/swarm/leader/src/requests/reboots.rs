@@ -1,10 +1,7 @@
 //! Requests about reboots. Whether a host can be spared is checked at its turn.
 
-use super::{
-    Planned, Rejected, RequestContext, ensure_managers_have, invalid, not_found, precondition,
-};
+use super::{Planned, Rejected, RequestContext, invalid, not_found, precondition};
 use crate::reboots::{self, window};
-use model::Feature;
 use model::control::Written;
 use model::reason::Field;
 use model::reboot::{MAX_HOSTS, Options, RebootWrite, Step, Window};
@@ -30,7 +27,6 @@ fn check_options(options: Options) -> Result<(), Rejected> {
 
 pub(super) fn write(context: &mut RequestContext<'_>, write: RebootWrite) -> Planned {
     let view = context.view;
-    ensure_managers_have(view, Feature::Reboots)?;
     let mut state = view.reboots().clone();
     match write {
         RebootWrite::Begin { nodes, options } => {
@@ -68,7 +64,7 @@ pub(super) fn write(context: &mut RequestContext<'_>, write: RebootWrite) -> Pla
             if let Err(error) = window::calendar(&new) {
                 return invalid(error.0.replacen(Field::Cron.name(), "--window", 1));
             }
-            let set_at = view.has(Feature::RebootRequests).then_some(context.now);
+            let set_at = Some(context.now);
             state.window = Some(Window { set_at, ..new });
             // A canceled run is forgotten, because it could keep the new window closed.
             state.run.take_if(|run| run.step == Step::Canceled);

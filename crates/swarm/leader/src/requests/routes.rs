@@ -1,11 +1,8 @@
 //! The routes of a service: their secrets, and their conflicts with other services.
 
-use super::{
-    FOREIGN_SERVICE, Rejected, RequestContext, ensure_managers_have, invalid, networks,
-    precondition,
-};
+use super::{FOREIGN_SERVICE, Rejected, RequestContext, invalid, networks, precondition};
 use model::route::{HTTP_PORT, HTTPS_PORT, Route, RouteSecret, htpasswd};
-use model::{Feature, Service, ServiceSpec};
+use model::{Service, ServiceSpec};
 use notation::pem::{self, MAX_CHAIN};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -47,22 +44,6 @@ pub(super) fn check(
     spec: &ServiceSpec,
 ) -> Result<(), Rejected> {
     let view = context.view;
-    // Only new features are checked. An earlier version stored the label for unhealthy tasks like any other, so a spec
-    // may have it.
-    let had = old.map(|old| old.spec.features()).unwrap_or_default();
-    for feature in [
-        Feature::Routes,
-        Feature::Unready,
-        Feature::Readiness,
-        Feature::RouteOptions,
-    ] {
-        if spec.features().has(feature) && !had.has(feature) {
-            ensure_managers_have(view, feature)?;
-        }
-    }
-    if spec.features().has(Feature::RouteOptions) && !had.has(Feature::RouteOptions) {
-        networks::ensure_all_nodes_have(context, Feature::RouteOptions)?;
-    }
     let name = |other: &Service| match context.may_name(other) {
         true => format!("service {}", other.spec.name),
         false => FOREIGN_SERVICE.into(),
@@ -81,7 +62,9 @@ pub(super) fn check(
         ));
     }
     super::route_secrets::fit(context, old, spec)?;
-    secrets_are_usable(context, spec, |it| &it.auth, &|data| users(context, data))?;
+    secrets_are_usable(context, spec, |it| &it.auth, &|data| {
+        htpasswd::read(data).map(drop)
+    })?;
     let usable = |data: &[u8]| certificate(data).and_then(|()| (context.check_key)(data));
     secrets_are_usable(context, spec, |it| &it.cert, &usable)
 }
@@ -125,15 +108,4 @@ fn certificate(data: &[u8]) -> Result<(), String> {
         (_, 1) => format!("it has more than {MAX_CHAIN} certificates: keep only the site's chain"),
         _ => "it has several private keys: keep only that of the certificate".to_owned(),
     })
-}
-
-fn users(context: &RequestContext<'_>, data: &[u8]) -> Result<(), String> {
-    let has_apr1 = htpasswd::read(data)?
-        .iter()
-        .any(|it| it.hash.starts_with(htpasswd::APR1));
-    let mut nodes = context.view.nodes();
-    match nodes.find(|it| has_apr1 && it.has(Feature::Routes) && !it.has(Feature::RouteOptions)) {
-        Some(old) => Err(old.refusal_as_outdated("$apr1$ hashes")),
-        None => Ok(()),
-    }
 }

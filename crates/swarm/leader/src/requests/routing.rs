@@ -5,12 +5,11 @@ use crate::addresses::{choose, is_known, moved};
 use model::address::{AddressSpec, FloatingAddress, MAX_ADDRESSES};
 use model::cluster::CLUSTER_NAME;
 use model::control::{ControlError, Written};
-use model::feature::Outdated;
 use model::provider::{Call, Provider, ProviderChange, Purpose, server_remedy};
 use model::routing::{RoutingChange, RoutingState, RoutingWrite};
 use model::site_certificate::{CertificateChange, SiteCertificate};
 use model::task::ReplaceReason;
-use model::{Availability, Change, Feature, Node, NodeId, NodeState, Task, route};
+use model::{Availability, Change, Node, NodeId, NodeState, Task, route};
 use std::net::IpAddr;
 use std::sync::Arc;
 use store::Store;
@@ -243,8 +242,8 @@ fn unsuited(view: &Store, address: &FloatingAddress, node: &Node) -> Option<Stri
         "is not ready"
     } else if node.spec.availability != Availability::Active {
         "is not active"
-    } else if !node.features().has(Feature::Addresses) {
-        return Some(Outdated::Node(name).refusal(Feature::Addresses.name()));
+    } else if let Some(why) = node.refusal_below_floor() {
+        return Some(why);
     } else if !address.admits(node) {
         "does not satisfy the constraints of the address"
     } else if view.has_routes() && !crate::routing::runs_router(view, node) {

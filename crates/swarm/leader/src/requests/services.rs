@@ -1,15 +1,15 @@
 //! Services: create, update, roll back, remove (`swarmkit/manager/controlapi/service.go`).
 
 use super::{
-    Planned, Rejected, RequestContext, ensure_managers_have, in_sequence, invalid, networks,
-    not_found, precondition, routes, volume_backups,
+    Planned, Rejected, RequestContext, in_sequence, invalid, networks, not_found, precondition,
+    routes,
 };
 use model::control::{ControlError, Written};
 use model::service::{RevisionCause, UpdateState};
 use model::stack::host_name;
 use model::{
-    Change, ContainerSpec, Feature, Refusal, SecretOrConfigId, SecretOrConfigKind, Service,
-    ServiceId, ServiceSpec, UpdateStatus, validate,
+    Change, ContainerSpec, Refusal, SecretOrConfigId, SecretOrConfigKind, Service, ServiceId,
+    ServiceSpec, UpdateStatus, validate,
 };
 use notation::mounts::{HOST_NAME_LABEL, PROTECTED_LABEL};
 use scheduler::{SyncVolumes, asks_for_sync, is_sync};
@@ -29,8 +29,7 @@ pub(super) fn with_host_name(
     let needs_it = spec.replicas() == 0
         && spec.labels.contains_key(PROTECTED_LABEL)
         && host_name::labelled(&spec.labels).is_none()
-        && host_name::can_be_kept(&service.spec)
-        && view.has(Feature::AsUnderCompose);
+        && host_name::can_be_kept(&service.spec);
     let tasks = view.tasks_of_service(&service.id).filter(|_| needs_it);
     let named = tasks.filter_map(|task| {
         let node = task.node.as_ref().and_then(|id| view.node(id));
@@ -47,7 +46,7 @@ pub(super) fn with_host_name(
 
 pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -> Planned {
     validate::service(&spec)?;
-    volume_backups::check_labels(context, &spec, &[])?;
+    validate::backup_labels(&spec, &[])?;
     is_within_limits(context, &spec, &[])?;
     has_room_for_sync(context.view, None, &spec)?;
     schedule_is_valid(&spec)?;
@@ -86,7 +85,7 @@ pub(super) fn update(
         return not_found("service", id.as_str());
     };
     validate::service(&spec)?;
-    volume_backups::check_labels(context, &spec, &[&service.spec])?;
+    validate::backup_labels(&spec, &[&service.spec])?;
     is_within_limits(context, &spec, &service.last_specs())?;
     has_room_for_sync(context.view, Some(service), &spec)?;
     schedule_is_valid(&spec)?;
@@ -158,7 +157,6 @@ pub(super) fn rollback_code(
     version: u64,
     to: Option<u64>,
 ) -> Planned {
-    ensure_managers_have(context.view, Feature::CodeRollbacks)?;
     let Some(service) = context.view.service(&id) else {
         return not_found("service", id.as_str());
     };

@@ -6,7 +6,7 @@ use model::cluster::CLUSTER_NAME;
 use model::control::{ControlError, Written};
 use model::route::{HTTP_PORT, HTTPS_PORT};
 use model::user::{MAX_USERS, User, UserAction, UserWrite, covers};
-use model::{Change, Feature, ServiceId, stack, validate};
+use model::{Change, ServiceId, stack, validate};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -23,11 +23,6 @@ pub(super) fn write(context: &mut RequestContext<'_>, write: UserWrite) -> Plann
         action,
         confirmed,
     } = write;
-    if let UserAction::Create { grant, .. } | UserAction::Update { grant, .. } = &action
-        && grant.stacks.iter().any(|stack| stack.ends_with('*'))
-    {
-        super::ensure_managers_have(context.view, Feature::Releases)?;
-    }
     let mut users = cluster.users.clone();
     let mut marked = None;
     // Every change of a user raises the cluster's version, so a version is never used twice for one name.
@@ -117,10 +112,6 @@ fn newly_disposable(
         return Ok(BTreeMap::new());
     }
     let view = context.view;
-    if old.is_none_or(|it| !it.disposable) {
-        super::ensure_managers_have(view, Feature::DisposableStacks)?;
-        super::networks::ensure_all_nodes_have(context, Feature::DisposableStacks)?;
-    }
     let confirmed = BTreeSet::from_iter(confirmed.iter().map(String::as_str));
     let stacks = view.services().filter_map(|it| stack::of(&it.spec.labels));
     let covered = stacks.filter(|it| grant.has_stack(it) && !view.is_disposable_stack(it));

@@ -13,7 +13,7 @@ pub use upstreams::ready_tasks;
 use super::{Leader, Output, SessionId, Step};
 use model::address::{HeldAddress, MAX_ADDRESSES, MAX_CHECKED_SERVICES};
 use model::routing::{RouterStatus, RoutingItem, RoutingKey, RoutingUpdate};
-use model::{Cluster, Feature, Node, NodeId, NodeState};
+use model::{Cluster, Node, NodeId, NodeState};
 use routers::Routers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,15 +36,13 @@ pub(super) struct Routing {
 pub(super) struct Sent {
     has_table: bool,
     is_drained: bool,
-    /// Whether the node lacks [`Feature::RouteOptions`].
-    is_older: bool,
     addresses: Vec<HeldAddress>,
 }
 
 /// Whether the node is to run a router. Its availability does not matter: DNS may still name a drained node.
 pub fn runs_router(view: &Store, node: &Node) -> bool {
     let admits = |cluster: &Arc<Cluster>| cluster.spec.routing.admits(node);
-    view.has_routes() && node.has(Feature::Routes) && view.cluster().is_some_and(admits)
+    view.has_routes() && view.cluster().is_some_and(admits)
 }
 
 impl Routing {
@@ -66,9 +64,7 @@ impl Routing {
         // The state may be ahead of the table, and the end of all routes must reach all routers at once.
         let node = view.node(id).filter(|node| {
             let admits = |cluster: &Arc<Cluster>| cluster.spec.routing.admits(node);
-            self.table.has_routes()
-                && node.has(Feature::Routes)
-                && view.cluster().is_some_and(admits)
+            self.table.has_routes() && view.cluster().is_some_and(admits)
         });
         match node {
             Some(node) => {
@@ -99,9 +95,6 @@ impl Routing {
             }
             (false, false) => {}
         }
-        if sent.is_older {
-            update.put.iter_mut().for_each(close_newer_routes);
-        }
         let is_drained = is_router
             && view
                 .node(node)
@@ -127,19 +120,16 @@ impl Routing {
 }
 
 impl Leader {
-    /// Sends a session its first update, unless it has had one or its node would not understand it.
+    /// Sends a session its first update, unless it has had one.
     pub(super) fn send_all_routing(&mut self, step: &mut Step<'_>, node: &NodeId) {
         self.begin_handovers(step);
         let Some(session) = self.sessions.get_mut(node) else {
             return;
         };
-        if session.routing.is_some() || !session.description.features.has(Feature::Routes) {
+        if session.routing.is_some() {
             return;
         }
-        let sent = session.routing.insert(Sent {
-            is_older: !session.description.features.has(Feature::RouteOptions),
-            ..Sent::default()
-        });
+        let sent = session.routing.insert(Sent::default());
         let nothing = RoutingUpdate::default();
         let addresses = self.addresses.told_to(step.view, node);
         let update = RoutingUpdate {
@@ -282,21 +272,6 @@ impl Leader {
         if index > routing.announced {
             routing.announced = index;
             step.out.push(Output::RoutersFollow(index));
-        }
-    }
-}
-
-/// An older node may join later. Its router would ignore options such as `forward-auth`, so it must admit nobody.
-fn close_newer_routes(item: &mut RoutingItem) {
-    if let RoutingItem::Service(service) = item
-        && service.routes.iter().any(|it| it.has_newer_options())
-    {
-        for route in Arc::make_mut(service)
-            .routes
-            .iter_mut()
-            .filter(|it| it.has_newer_options())
-        {
-            admit_nobody(route);
         }
     }
 }

@@ -4,7 +4,7 @@ use super::upstreams;
 use model::routing::{
     RoutedService, RouterSettings, RoutingItem, RoutingKey, RoutingUpdate, ServedCertificate,
 };
-use model::{Feature, Service, Task};
+use model::{Service, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{Changed, Event, Store};
@@ -42,12 +42,6 @@ impl Table {
             return RoutingUpdate::default();
         }
         let (mut services, mut others) = (BTreeSet::new(), BTreeSet::new());
-        // Raising the log format causes no event, so the setting that depends on it is compared each time.
-        if let Some(RoutingItem::Router(settings)) = self.items.get(&RoutingKey::Router)
-            && settings.lists_tokens != view.has(Feature::OrderDetails)
-        {
-            others.insert(RoutingKey::Router);
-        }
         for event in events {
             match event {
                 Event::Service(Changed { id, .. }) => {
@@ -166,7 +160,7 @@ fn find(view: &Store, key: &RoutingKey) -> Option<RoutingItem> {
                 trusted_proxies: cluster.spec.routing.trusted_proxies.clone(),
                 acme_thumbprint: account.map(|it| it.thumbprint.clone()).unwrap_or_default(),
                 acme_tokens: crate::certificates::open_tokens(view),
-                lists_tokens: view.has(Feature::OrderDetails),
+                lists_tokens: true,
             }))
         }
         RoutingKey::Service(id) => {

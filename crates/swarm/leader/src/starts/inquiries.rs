@@ -2,7 +2,7 @@
 
 use super::is_live;
 use model::start::{Answer, Question, Registry};
-use model::{Feature, NodeId, NodeState, Service, ServiceId, ServiceSpec};
+use model::{NodeId, NodeState, Service, ServiceId, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::{Store, Survey, hashed_size};
@@ -251,7 +251,7 @@ fn is_settled(
     };
     let could_answer = |id: &NodeId| {
         view.node(id)
-            .is_some_and(|it| it.status.state != NodeState::Down && it.has(Feature::StartChecks))
+            .is_some_and(|it| it.status.state != NodeState::Down)
     };
     let is_sure = |answer: &Answer| answer.doubt.is_empty() && answer.registry != Registry::Slow;
     let has_answered = |id: &&NodeId| {

@@ -35,16 +35,9 @@ fn held() -> Harness {
     h
 }
 
-/// Makes all managers ones of this version.
-fn upgrade_managers(h: &mut Harness) {
-    let format = model::Feature::AddressChecks.format();
-    h.write(vec![Change::RaiseFormat { format }]);
-}
-
 /// As [`held`], with a route whose tasks are on `c`.
 fn site() -> (Harness, ServiceId) {
     let mut h = held();
-    upgrade_managers(&mut h);
     let web = h.create(changed(&routed("web", 2, SITE), |task| {
         task.placement.get_or_insert_default().constraints = vec!["node.id==c".into()];
     }));
@@ -278,10 +271,6 @@ fn constraints_bind_and_a_lesser_node_is_better_than_none() {
     assert_eq!(other, Some("a".into()));
     edit_node(&mut h, "a", |spec| spec.labels.clear());
     assert_eq!(told(&h), ["b"]);
-    h.upgraded.remove("b");
-    h.connect(&"b".into());
-    h.settle();
-    assert!(holder(&h).is_empty() && address(&h).reason.ends_with("upgrade one"));
 }
 
 #[test]
@@ -394,23 +383,7 @@ fn a_job_that_cannot_run_does_not_block_a_move() {
         );
     };
     says(&h, "a", "it does not exist");
-    let service = h.create(replicated("claim", 0));
+    h.create(replicated("claim", 0));
     edit_node(&mut h, "a", |spec| spec.availability = Availability::Drain);
     says(&h, "b", "the service of that name is not a job");
-
-    h.execute(Write::RemoveService(service)).unwrap();
-    h.create(spec("claim", Mode::GlobalJob));
-    h.settle();
-    h.write(vec![Change::RemoveNode { id: "b".into() }]);
-    for _ in 0..2 {
-        let changes = h.queue.iter_mut().flat_map(|(_, it)| &mut it.changes);
-        for change in changes {
-            if let Change::UpdateService { if_version, .. } = change {
-                *if_version = 0;
-            }
-        }
-        h.commit();
-    }
-    h.settle();
-    says(&h, "c", "its update was refused");
 }

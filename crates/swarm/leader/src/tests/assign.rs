@@ -202,17 +202,6 @@ fn the_swarms_log_driver_goes_to_new_tasks_that_name_none() {
     given.sort_by_key(|(name, _)| *name);
     let local = Some(Box::new(driver("local")));
     assert_eq!(given, [("earlier", None), ("later", local), ("own", None)]);
-
-    let description = Box::new(NodeDescription {
-        features: model::feature::Release::V0_2.features(),
-        ..description("a")
-    });
-    let id = "a".into();
-    harness.write(vec![Change::SetNodeDescription { id, description }]);
-    let said = set_default(&mut harness, "syslog").unwrap_err().to_string();
-    assert!(said.contains("node host-a") && said.contains("default log driver"));
-    // Docker's client posts the setting back with every other change.
-    set_default(&mut harness, "local").unwrap();
 }
 
 #[test]

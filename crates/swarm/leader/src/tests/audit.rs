@@ -69,17 +69,3 @@ fn a_retried_request_is_recorded_once() {
     harness.settle();
     assert_eq!(log(&harness.store), ["ann container.exec web.1"]);
 }
-
-#[test]
-fn writes_work_without_a_record_while_older_managers_remain() {
-    let mut harness = Harness::new(&["a"]);
-    let mut snapshot = harness.store.snapshot();
-    snapshot.format = model::Feature::Audit.format() - 1;
-    harness.store = Store::restore(snapshot);
-    let web = harness.create(replicated("web", 1));
-    assert_eq!(harness.service(&web).history[0].user, "");
-    let (action, object) = ("container.exec".into(), String::new());
-    let refusal = harness.execute(Write::Record { action, object });
-    assert!(refusal.unwrap_err().to_string().contains("audit log"));
-    assert!(log(&harness.store).is_empty());
-}

@@ -13,7 +13,6 @@ use super::*;
 use crate::volumes::backups::{
     DOWN_LIMIT, NotOrdered, PROGRESS_PAUSE, RUNS_PER_USER, STALL_LIMIT, orders, report,
 };
-use model::Feature;
 use model::volume::backup::{
     BACKUP_LABEL, BEFORE_LABEL, ClaimBackups, Destination, Location, News, Order, Phase, Policy,
     Progress, Report, Retention, SNAPSHOT_LABEL, Saved, VolumeBackupChange,
@@ -73,8 +72,6 @@ fn failed() -> News {
 /// Nodes `a` and `b`, the older node `c`, claims and a destination.
 fn harness() -> Harness {
     let mut h = Harness::new(&["a", "b", "c"]);
-    let format = Feature::VolumeBackups.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     for node in ["a", "b"] {
         h.upgraded.insert(node.into());
         h.connect(&node.into());
@@ -150,9 +147,6 @@ fn a_failed_check_withdraws_the_retention_until_it_is_repaired() {
         volume: "data".into(),
         damage: (!damage.is_empty()).then(|| damage.into()),
     };
-    assert!(h.ask_backups(checked("cut")).contains("upgrade"));
-    let format = Feature::BackupChecks.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     for (damage, last) in [("cut", 0), ("", 3)] {
         assert_eq!(h.ask_backups(checked(damage)), "");
         let ordered = Vec::from_iter(orders(&h.store).into_values().flatten());
@@ -164,36 +158,16 @@ fn a_failed_check_withdraws_the_retention_until_it_is_repaired() {
 }
 
 #[test]
-fn labels_are_validated_and_need_current_managers() {
+fn labels_are_validated() {
     let create = |h: &mut Harness, label| {
         let write = Write::CreateService(Arc::new(labeled(db(1), &[label])));
         h.execute(write).unwrap_err().to_string()
     };
-    let mut older = Harness::new(&["a"]);
-    assert!(create(&mut older, HOURLY).contains("upgrade all managers"));
     let mut h = harness();
     assert!(create(&mut h, (BACKUP_LABEL, "rarer")).contains(BACKUP_LABEL));
     let id = h.start(db(1));
     let invalid = labeled(db(1), &[(SNAPSHOT_LABEL, "mode=fast")]);
     assert!(h.update(&id, invalid).is_err());
-}
-
-#[test]
-fn a_label_from_before_the_upgrade_allows_updates_and_counts_once_all_managers_know_it() {
-    let mut h = Harness::new(&["a"]);
-    h.set_volume_claims(true).unwrap();
-    let (id, spec) = (ServiceId::from("old"), labeled(db(1), &[HOURLY]));
-    h.write(vec![Change::CreateService {
-        id: id.clone(),
-        spec: Arc::new(spec.clone()),
-    }]);
-    h.update(&id, labeled(spec, &[("team", "x")])).unwrap();
-    h.settle();
-    assert_eq!(h.backups("data").policy.every, None);
-    let format = Feature::VolumeBackups.format();
-    h.write(vec![Change::RaiseFormat { format }]);
-    h.settle();
-    assert_eq!(h.backups("data").policy.every, Some(HOUR));
 }
 
 #[test]
@@ -414,12 +388,11 @@ fn a_run_outlasts_a_short_absence_of_its_node_and_a_waiting_request_fails_with_t
 }
 
 #[test]
-fn a_claim_keeps_its_first_mark_through_moves_and_restores_once_all_managers_know_of_that() {
+fn a_claim_keeps_its_first_mark_through_moves_and_restores() {
     for is_current in [false, true] {
         let mut h = harness();
-        if is_current {
-            let format = Feature::BackupHistories.format();
-            h.write(vec![Change::RaiseFormat { format }]);
+        if !is_current {
+            h.replay_as(Release::V0_5);
         }
         let id = h.start(db(1));
         let claim = |h: &Harness| h.store.claim("data").unwrap().clone();
@@ -432,6 +405,9 @@ fn a_claim_keeps_its_first_mark_through_moves_and_restores_once_all_managers_kno
             });
         }
         assert_eq!(claim(&h).lineage().last() == Some(&first), is_current);
+        if !is_current {
+            continue;
+        }
         h.update(&id, db(0)).unwrap();
         h.settle();
         let (volume, node, mark) = ("data".into(), claim(&h).node.clone(), "restored".into());
@@ -443,6 +419,6 @@ fn a_claim_keeps_its_first_mark_through_moves_and_restores_once_all_managers_kno
         })
         .unwrap();
         assert_eq!(claim(&h).mark.as_str(), "restored");
-        assert_eq!(claim(&h).origin, is_current.then_some(first));
+        assert_eq!(claim(&h).origin, Some(first));
     }
 }

@@ -335,20 +335,6 @@ fn enabling_claims_adopts_current_placements_unless_they_are_ambiguous() {
     assert!(refusal.contains("both named data"), "{refusal}");
     harness.execute(Write::RemoveService(twin)).unwrap();
 
-    let old = NodeDescription {
-        features: model::feature::Release::V0_2.features(),
-        ..description("b")
-    };
-    harness.write(vec![Change::SetNodeDescription {
-        id: "b".into(),
-        description: Box::new(old),
-    }]);
-    let refusal = harness.set_volume_claims(true).unwrap_err().to_string();
-    assert!(
-        refusal.contains("node host-b") && refusal.contains("upgrade"),
-        "{refusal}"
-    );
-    harness.connect(&"b".into());
     harness.settle();
 
     harness.set_volume_claims(true).unwrap();

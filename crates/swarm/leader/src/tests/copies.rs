@@ -30,11 +30,6 @@ pub(super) fn cache() -> VolumeCopy {
 }
 
 impl Harness {
-    fn enable_copies(&mut self) {
-        let format = model::Feature::Copies.format();
-        self.write(vec![Change::RaiseFormat { format }]);
-    }
-
     pub(super) fn has(&mut self, node: &str, list: &[VolumeCopy]) {
         let copies = Copies {
             is_reported: true,
@@ -90,7 +85,6 @@ impl Harness {
 /// `db` runs on `a`, and all nodes have reported. Returns its copy too.
 fn reported() -> (Harness, ServiceId, VolumeCopy) {
     let (mut h, id) = harness_with_db();
-    h.enable_copies();
     let first = h.claimed_copy();
     h.has("a", std::slice::from_ref(&first));
     h.has("b", &[]);
@@ -102,7 +96,6 @@ fn reported() -> (Harness, ServiceId, VolumeCopy) {
 fn unreported() -> Harness {
     let mut h = Harness::new(&NODES);
     h.set_volume_claims(true).unwrap();
-    h.enable_copies();
     h
 }
 
@@ -183,8 +176,6 @@ fn an_unknown_standby_of_a_copy_that_was_given_up_causes_doubt() {
 fn a_restored_swarm_creates_no_volume_with_the_mark_from_its_backup() {
     for is_there in [true, false] {
         let (mut h, id, first) = reported();
-        h.upgraded.insert("a".into());
-        h.connect(&"a".into());
         h.scale(&id, 0);
         let mut backup = h.store.snapshot();
         Arc::make_mut(&mut backup.claims[0]).state = model::ClaimState::New;
@@ -199,7 +190,6 @@ fn a_restored_swarm_creates_no_volume_with_the_mark_from_its_backup() {
 fn the_copy_of_a_down_host_is_known_after_its_claim_is_given_up_and_to_the_next_leader() {
     for has_reported in [false, true] {
         let (mut h, id) = harness_with_db();
-        h.enable_copies();
         let first = h.claimed_copy();
         if has_reported {
             h.has("a", std::slice::from_ref(&first));
@@ -282,7 +272,6 @@ fn no_task_starts_while_the_newest_copy_is_uncertain_or_absent() {
 #[test]
 fn a_newer_copy_that_comes_late_holds_up_the_next_task_and_takes_no_claim() {
     let (mut h, id) = harness_with_db();
-    h.enable_copies();
     let (mark, running) = (h.data().mark.to_string(), h.running(&id));
     h.has("b", &[cache(), copy("newer", &[&mark])]);
     assert_eq!(h.running(&id), running);
@@ -347,18 +336,6 @@ fn a_copy_that_was_given_up_before_the_upgrade_stays_released() {
 }
 
 #[test]
-fn nothing_about_copies_is_written_while_older_managers_remain() {
-    let (mut h, id) = harness_with_db();
-    h.has("b", &[copy("x", &[])]);
-    h.move_data_to("b");
-    assert!(h.data().follows.is_empty());
-    h.scale(&id, 0);
-    h.choose("c", "import").unwrap();
-    assert!(h.data().follows.is_empty());
-    assert!(h.store.nodes().all(|it| it.copies == Copies::default()));
-}
-
-#[test]
 fn a_move_extends_the_chain() {
     let (mut h, _, first) = reported();
     h.move_data_to("b");
@@ -413,7 +390,6 @@ fn a_task_that_has_not_started_is_not_adopted_with_its_claim() {
 #[test]
 fn a_move_fails_when_a_newer_copy_is_reported_and_retiring_that_one_settles_nothing() {
     let (mut h, _) = harness_with_db();
-    h.enable_copies();
     let newer = copy("newer", &[h.data().mark.as_str()]);
     assert_eq!(h.ask_move("data", Some("b")), "");
     h.has("b", std::slice::from_ref(&newer));
@@ -426,7 +402,6 @@ fn a_move_fails_when_a_newer_copy_is_reported_and_retiring_that_one_settles_noth
 #[test]
 fn an_older_copy_that_is_chosen_with_a_new_mark_succeeds_the_rejected_one() {
     let (mut h, id) = harness_with_db();
-    h.enable_copies();
     let mark = h.data().mark.to_string();
     h.has("b", &[copy("newer", &[&mark])]);
     h.scale(&id, 0);
@@ -437,7 +412,6 @@ fn an_older_copy_that_is_chosen_with_a_new_mark_succeeds_the_rejected_one() {
 #[test]
 fn a_full_chain_makes_room_for_the_chosen_copy() {
     let (mut h, id) = harness_with_db();
-    h.enable_copies();
     h.scale(&id, 0);
     for number in 0..=model::volume::copies::MAX_CHAIN {
         h.choose("a", &format!("import{number}")).unwrap();

@@ -2,7 +2,6 @@
 
 use super::*;
 use model::actor::{Actor, Grant, STACK_LABEL, UserRole};
-use model::container::{Mount, MountKind};
 use model::network::{OVERLAY, Port, Protocol, PublishMode};
 use model::secret_or_config::{ConfigRef, FileTarget};
 use model::service::EndpointSpec;
@@ -139,31 +138,6 @@ fn refusals_name_no_service_of_another_stack() {
         assert!(text.contains("in use") && !names_it(&text), "{text}");
         assert!(names_it(&harness.execute(write).unwrap_err().to_string()));
     }
-}
-
-#[test]
-fn a_task_with_volumes_waits_for_a_node_that_checks_them() {
-    let mut harness = Harness::new(&["a"]);
-    let mut description = Box::new(description("a"));
-    description.features = model::feature::Release::V0_2.features();
-    harness.write(vec![Change::SetNodeDescription {
-        id: "a".into(),
-        description,
-    }]);
-    let mount = Mount {
-        kind: MountKind::Volume(None),
-        source: "shop_data".into(),
-        target: "/data".into(),
-        read_only: false,
-        consistency: String::new(),
-    };
-    deploy(&mut harness, |task| task.container.mounts.push(mount)).unwrap();
-    let task = harness.store.tasks().next().unwrap();
-    assert_eq!(task.status.state, TaskState::Pending);
-    assert!(
-        task.status.error.contains("needs an upgrade on 1 node"),
-        "{task:?}"
-    );
 }
 
 #[test]

@@ -7,14 +7,7 @@ use model::node::Availability;
 const LONG: Duration = Duration::from_secs(20);
 
 impl Harness {
-    fn upgrade_for_disks(&mut self) {
-        let format = model::Feature::FullDisks.format();
-        self.write(vec![Change::RaiseFormat { format }]);
-        self.settle();
-    }
-
     pub(super) fn fill_disk(&mut self, node: &str) {
-        self.upgrade_for_disks();
         self.report_disk(node, true);
         self.settle();
     }
@@ -113,7 +106,7 @@ fn a_task_with_a_claim_names_the_full_disk_first() {
 }
 
 #[test]
-fn a_full_disk_is_recorded_only_when_all_managers_know_of_such() {
+fn a_full_disk_is_recorded_from_a_report_or_a_description() {
     let mut harness = Harness::new(&["a", "b"]);
     harness.report_disk("a", true);
     harness.step(Input::SessionOpened {
@@ -129,8 +122,6 @@ fn a_full_disk_is_recorded_only_when_all_managers_know_of_such() {
         held: None,
     });
     harness.settle();
-    assert!(!harness.is_full("a") && !harness.is_full("b"));
-    harness.upgrade_for_disks();
     assert!(harness.is_full("a") && harness.is_full("b"));
 }
 
@@ -151,7 +142,7 @@ fn routes_are_recorded_only_when_all_managers_know_of_such() {
         presence_port: None,
         held: None,
     });
-    harness.upgrade_for_disks();
+    harness.settle();
     assert!(harness.is_full("a"));
     assert!(harness.store.node(&"a".into()).unwrap().routes().is_empty());
     let format = model::Feature::HostRoutes.format();
@@ -163,7 +154,6 @@ fn routes_are_recorded_only_when_all_managers_know_of_such() {
 #[test]
 fn the_last_report_counts_although_an_earlier_one_is_in_flight() {
     let mut harness = Harness::new(&["a"]);
-    harness.upgrade_for_disks();
     harness.report_disk("a", true);
     harness.report_disk("a", false);
     harness.settle();

@@ -248,18 +248,6 @@ fn existing_stacks_need_a_confirmation_by_name() {
 }
 
 #[test]
-fn the_mark_is_refused_while_older_managers_or_nodes_remain() {
-    let (mut of_managers, mut of_nodes) = (routing::current(&["a"]), Harness::new(&["a"]));
-    let format = model::Feature::DisposableStacks.format();
-    of_nodes.write(vec![Change::RaiseFormat { format }]);
-    for h in [&mut of_managers, &mut of_nodes] {
-        let refusal = h.execute(users::create("ci", grant(&["pr-*"], true), "ca"));
-        let refusal = refusal.unwrap_err().to_string();
-        assert!(refusal.contains("does not know"), "{refusal}");
-    }
-}
-
-#[test]
 fn only_the_end_of_the_stack_deletes_and_only_what_has_its_stamp() {
     let (mut h, stamp) = with_preview();
     report(&mut h, "b", &[("pr-1_data", "other")]);
@@ -430,16 +418,6 @@ fn what_if_leaves_out_a_disposable_stack_even_before_its_first_deploy() {
     assert!(plan.unwrap().notes.contains(&"true".to_owned()));
     h.start(mounting(&replicated("reader", 1), "pr-1_data", true));
     assert_eq!(effects(&h), 1);
-}
-
-#[test]
-fn older_managers_get_no_stamp_from_a_node_that_was_in_another_swarm() {
-    let mut h = routing::current(&["a"]);
-    let format = model::Feature::NamedVolumes.format();
-    h.write(vec![Change::RaiseFormat { format }]);
-    report(&mut h, "a", &[("pr-1_data", "foreign")]);
-    let named = h.store.node(&"a".into()).unwrap().copies.named.as_ref();
-    assert_eq!(named.unwrap().list[0].stamp, "");
 }
 
 #[test]

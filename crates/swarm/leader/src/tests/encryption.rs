@@ -1,6 +1,6 @@
 //! The stages of encryption, and what else needs all nodes to be new.
 
-use super::routing::{SITE, cut_power, elect, newest, routed};
+use super::routing::{cut_power, elect, newest};
 use super::*;
 use model::Availability;
 use model::encryption::Choice;
@@ -69,50 +69,6 @@ fn each_stage_waits_for_all_live_hosts_and_traffic_moves_only_to_tunnels_that_wo
     assert_eq!(report(&mut h, "a", Sending, false), Sending);
     assert_eq!(report(&mut h, "a", Sending, true), Accepting);
     assert_eq!(report(&mut h, "a", Accepting, false), Off);
-}
-
-#[test]
-fn an_older_node_prevents_what_it_would_ignore_and_its_router_admits_nobody_unchecked() {
-    let mut h = newest(&["a", "b"]);
-    let id = h.create(routed("web", 1, &format!("{SITE},forward-auth=login:80")));
-    h.settle();
-    let session = SessionId(99);
-    h.agents.get_mut("b").unwrap().session = Some(session);
-    let description = NodeDescription {
-        features: model::feature::Release::V0_4.features(),
-        ..description("b")
-    };
-    h.step(Input::SessionOpened {
-        node: "b".into(),
-        session,
-        description,
-        addr: h.addr.into(),
-        absence_limit: None,
-        presence_port: None,
-        held: None,
-    });
-    h.settle();
-    let allowed =
-        ["a", "b"].map(
-            |node| match &h.agents[node].items[&RoutingKey::Service(id.clone())] {
-                RoutingItem::Service(it) => format!("{:?}", it.routes[0].allow),
-                other => panic!("{other:?}"),
-            },
-        );
-    assert_eq!(allowed, ["[]", "[0.0.0.0/32]"]);
-    let limited = Write::CreateService(Arc::new(routed(
-        "api",
-        1,
-        "http://api.test,port=1,rate=1/s",
-    )));
-    for refused in [h.execute(limited), set(&mut h, true)] {
-        assert!(
-            refused
-                .unwrap_err()
-                .to_string()
-                .contains("node host-b runs")
-        );
-    }
 }
 
 const PUBLIC: &str = "203.0.113.7";
@@ -202,8 +158,6 @@ fn an_operator_who_turns_encryption_off_is_obeyed() {
 #[test]
 fn an_upgraded_swarm_with_a_closed_port_keeps_its_plain_tunnels_through_a_reboot() {
     let mut h = super::routing::current(&["a", "b"]);
-    let format = model::feature::Release::V0_7.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     h.create(spec("agent", Mode::Global));
     h.settle();
     connect_from(&mut h, "b", PUBLIC);

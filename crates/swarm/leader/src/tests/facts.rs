@@ -607,21 +607,3 @@ fn task_names_follow_the_name_of_their_host() {
         facts.any(|it| matches!(it, Fact::Member(it) if it.names.contains(&"host-new".into())))
     );
 }
-
-#[test]
-fn an_older_node_may_send_from_any_address_unless_it_was_given_one() {
-    let mut node = model::Node::clone(shop().store.node(&"a".into()).unwrap());
-    let given = Some(IpAddr::from([10, 0, 0, 1]));
-    for (version, data_path, expected) in [
-        ("0.2.0", None, false),
-        ("0.2.0", given, true),
-        ("0.20.0", None, true),
-    ] {
-        node.description = Some(model::NodeDescription {
-            engine_version: version.into(),
-            data_path,
-            ..Default::default()
-        });
-        assert_eq!(crate::members::sends_from_host(&node), expected);
-    }
-}

@@ -50,6 +50,7 @@ use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignm
 use model::change::RequestId;
 use model::cluster::{JoinSecret, RootCa};
 use model::control::{ControlError, Write, WriteRequest, Written};
+use model::feature::Release;
 use model::id::ID_BYTES;
 use model::network::{Fact, FactKey, Facts};
 use model::routing::{RouterStatus, RoutingItem, RoutingKey, RoutingUpdate};
@@ -308,12 +309,10 @@ struct Harness {
     presence_port: Option<u16>,
     /// The address that sessions come from.
     addr: &'static str,
-    /// The nodes that run this version. The others run 0.3.
+    /// The nodes that run this version. The others run the previous one.
     upgraded: BTreeSet<NodeId>,
     /// The nodes that cannot encrypt.
     without_tunnel_key: BTreeSet<NodeId>,
-    /// The version that they announce when they connect.
-    features_of_upgraded: model::feature::Release,
     /// The last [`Output::RoutersFollow`].
     routers_follow: u64,
 }
@@ -348,7 +347,6 @@ fn description(id: &str) -> NodeDescription {
             nano_cpus: 64_000_000_000,
             memory_bytes: 1 << 40,
         },
-        features: model::feature::Release::V0_3.features(),
         ..NodeDescription::default()
     }
 }
@@ -448,13 +446,12 @@ impl Harness {
             addr: "127.0.0.1",
             upgraded: BTreeSet::new(),
             without_tunnel_key: BTreeSet::new(),
-            features_of_upgraded: model::feature::Release::CURRENT,
             routers_follow: 0,
         };
         let mut changes = vec![
             Change::CreateCluster(Box::new(cluster())),
             Change::RaiseFormat {
-                format: model::Feature::Claims.format(),
+                format: Release::OLDEST_IN_SWARM.format(),
             },
         ];
         let ids: Vec<NodeId> = nodes.iter().map(|node| node.id.clone()).collect();
@@ -466,6 +463,30 @@ impl Harness {
         }
         harness.settle();
         harness
+    }
+
+    /// Lets the store apply the next entries as those of an earlier release's log.
+    fn replay_as(&mut self, release: Release) {
+        let mut snapshot = self.store.snapshot();
+        snapshot.format = release.format();
+        self.store = Store::restore(snapshot);
+    }
+
+    /// Ends that, as a leader of this release does.
+    fn raise_to_floor(&mut self) {
+        let format = Release::OLDEST_IN_SWARM.format();
+        self.write(vec![Change::RaiseFormat { format }]);
+    }
+
+    /// Gives a node the record that it had under a release below the floor.
+    fn store_as_old(&mut self, id: &str) {
+        let description = Box::new(NodeDescription {
+            engine_version: Release::V0_6.version(),
+            features: Release::V0_6.features(),
+            ..description(id)
+        });
+        let id = id.into();
+        self.write(vec![Change::SetNodeDescription { id, description }]);
     }
 
     /// Commits changes as if another manager or an earlier leader had proposed them.
@@ -591,7 +612,7 @@ impl Harness {
         agent.session = Some(session);
         let mut description = description(id.as_str());
         if self.upgraded.contains(id) {
-            description.features = self.features_of_upgraded.features();
+            description.features = Release::CURRENT.features();
             description.tunnel_key = (!self.without_tunnel_key.contains(id)).then_some([1; 32]);
         }
         self.step(Input::SessionOpened {

@@ -121,7 +121,7 @@ fn the_task_runs_during_the_first_copy_and_starts_on_the_receiver_after_the_swit
     let own = Order::Own {
         volume: "data".into(),
         mark: h.moved("data").id.to_string(),
-        follows: Vec::new(),
+        follows: vec![mark.clone()],
         adopted: None,
     };
     assert_eq!(h.orders_of("b"), [own]);
@@ -367,22 +367,10 @@ fn an_unsuitable_receiver_is_refused_before_anything_changes() {
     );
     refuses(&mut h, "data", None, "no suitable node");
     h.execute(Write::RemoveService(idle)).unwrap();
+    h.store_as_old("c");
+    refuses(&mut h, "data", Some("c"), "starling needs an upgrade");
     h.set_availability("c", Availability::Drain);
     refuses(&mut h, "data", Some("c"), "node host-c is drained");
-    let description = Box::new(NodeDescription {
-        features: model::feature::Release::V0_2.features(),
-        ..description("c")
-    });
-    h.write(vec![Change::SetNodeDescription {
-        id: "c".into(),
-        description,
-    }]);
-    refuses(
-        &mut h,
-        "data",
-        Some("c"),
-        "node host-c runs a version of starling that cannot move",
-    );
     h.set_availability("a", Availability::Pause);
     refuses(&mut h, "data", Some("b"), "could not restart");
 }
@@ -500,8 +488,6 @@ fn a_restored_claim_ends_its_move_and_deletes_no_copy() {
 fn another_receiver_is_tried_because_of_the_recorded_fault_and_not_of_a_text() {
     for (node, may_succeed) in [("a", false), ("b", true)] {
         let (mut h, _) = harness_with_db();
-        let format = model::Feature::MoveFaults.format();
-        h.write(vec![Change::RaiseFormat { format }]);
         h.move_until(Phase::Copying, "b");
         h.tell(node, "data", News::Failed("the disk is full".into()));
         let mut failed = h.moved("data");

@@ -24,9 +24,6 @@ fn ask(h: &mut Harness, change: ReceiverChange) -> String {
 
 fn harness() -> Harness {
     let mut h = Harness::new(&["a"]);
-    assert!(ask(&mut h, add("", 0)).contains("upgrade"));
-    let format = model::Feature::Notifications.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     assert_eq!(ask(&mut h, add("", 0)), "");
     h
 }

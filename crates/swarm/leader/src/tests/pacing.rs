@@ -180,21 +180,15 @@ fn agents_that_understand_it_are_told_of_a_new_pace_once() {
 }
 
 #[test]
-fn heartbeats_get_rarer_and_nodes_take_turns_only_once_every_manager_allows_for_it() {
-    let format = model::Feature::Turns.format();
-    for (format, period, window) in [(format - 1, 500, 0), (format, 1000, 768 * 4)] {
-        let nodes = (0..1024)
-            .map(|n| super::node(&n.to_string()).into())
-            .collect();
-        let view = store::Store::restore(store::Snapshot {
-            nodes,
-            format,
-            ..store::Store::new().snapshot()
-        });
-        let swarm = Swarm::of(&view, &Default::default());
-        assert_eq!(
-            (swarm.period.as_millis(), swarm.window.as_millis()),
-            (period, window)
-        );
-    }
+fn in_a_large_swarm_heartbeats_get_rarer_and_nodes_take_turns() {
+    let nodes = (0..1024).map(|n| super::node(&n.to_string()).into());
+    let view = store::Store::restore(store::Snapshot {
+        nodes: nodes.collect(),
+        ..store::Store::new().snapshot()
+    });
+    let swarm = Swarm::of(&view, &Default::default());
+    assert_eq!(
+        (swarm.period.as_millis(), swarm.window.as_millis()),
+        (1000, 768 * 4)
+    );
 }

@@ -22,8 +22,6 @@ pub(super) fn cloud(h: &Harness) -> Arc<Provider> {
 
 /// Adds a provider, and an address that it shows at `holder`.
 pub(super) fn rent(h: &mut Harness, holder: &str) {
-    let format = model::Feature::ProviderChecks.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     let spec = ProviderSpec {
         name: "cloud".into(),
         ..ProviderSpec::default()
@@ -247,30 +245,17 @@ fn each_possible_holder_is_looked_up_and_again_when_its_name_changes() {
 }
 
 #[test]
-fn a_zone_is_to_be_read_as_soon_as_it_is_set_and_newer_templates_wait_for_all_managers() {
+fn a_zone_is_to_be_read_as_soon_as_it_is_set() {
     let mut h = super::routing::current(&["a"]);
-    let set = |h: &mut Harness, feature: model::Feature, has_newer_template| {
-        h.write(vec![Change::RaiseFormat {
-            format: feature.format(),
-        }]);
-        let spec = ProviderSpec {
-            name: "dns".into(),
-            zones: vec!["example.com".into()],
-            has_newer_template,
-            ..ProviderSpec::default()
-        };
-        let write = RoutingWrite::Provider(ProviderChange::Set(spec));
-        h.execute(Write::Routing(Box::new(write))).ok()?;
-        Some(String::from_iter(
-            cloud(h).calls.iter().map(|it| it.goal.to_string()),
-        ))
+    let spec = ProviderSpec {
+        name: "dns".into(),
+        zones: vec!["example.com".into()],
+        ..ProviderSpec::default()
     };
-    assert_eq!(set(&mut h, model::Feature::Providers, true), None);
-    assert_eq!(set(&mut h, model::Feature::Providers, false).unwrap(), "");
-    assert_eq!(
-        set(&mut h, model::Feature::ProviderChecks, true).unwrap(),
-        "read the zone example.com"
-    );
+    let write = RoutingWrite::Provider(ProviderChange::Set(spec));
+    h.execute(Write::Routing(Box::new(write))).unwrap();
+    let goals = String::from_iter(cloud(&h).calls.iter().map(|it| it.goal.to_string()));
+    assert_eq!(goals, "read the zone example.com");
 }
 
 #[test]

@@ -46,7 +46,6 @@ impl Harness {
         self.step(Input::LostLeadership);
         let nodes: BTreeSet<NodeId> = backup.nodes.iter().map(|it| it.id.clone()).collect();
         backup.index = EPOCH;
-        backup.format = model::Feature::Copies.format();
         for node in backup.nodes.iter_mut().map(Arc::make_mut) {
             node.copies.is_reported = false;
         }
@@ -63,7 +62,7 @@ impl Harness {
         lost
     }
 
-    /// A node of 0.3.0 returns, which tells only its tasks.
+    /// A node returns, which has no other copies than those of its tasks.
     pub(super) fn come_back(&mut self, lost: &Store, node: &str) {
         self.hear(lost, node, true);
     }

@@ -435,39 +435,3 @@ fn a_follower_refuses_requests() {
     let remove = Write::RemoveService(case.web.clone());
     case.refused(remove, &refusal);
 }
-
-#[test]
-fn a_new_log_driver_names_the_node_that_lacks_it() {
-    let mut harness = Harness::new(&["a", "b"]);
-    let logging = |name: &str, option: &str| {
-        changed(&replicated("web", 1), |task| {
-            task.log_driver = Some(model::Driver {
-                name: name.into(),
-                options: [(option.into(), "tcp://logs:1".into())].into(),
-            });
-        })
-    };
-    let id = harness.create(logging("gelf", "tag"));
-    let description = Box::new(NodeDescription {
-        features: model::feature::Release::V0_2.features(),
-        ..description("b")
-    });
-    harness.write(vec![Change::SetNodeDescription {
-        id: "b".into(),
-        description,
-    }]);
-    for (name, option, what) in [
-        ("gelf", "gelf-address", "gelf"),
-        ("", "fluentd-address", "fluentd"),
-    ] {
-        let said = harness
-            .update(&id, logging(name, option))
-            .unwrap_err()
-            .to_string();
-        assert!(
-            said.contains("node host-b") && said.contains(&format!("log driver {what}")),
-            "{said}"
-        );
-    }
-    harness.update(&id, logging("syslog", "tag")).unwrap();
-}

@@ -2,7 +2,6 @@
 
 use super::claims::{db, mounting, on};
 use super::*;
-use model::Feature;
 use model::network::{Port, Protocol, PublishMode};
 use model::service::EndpointSpec;
 use model::task::Placement;
@@ -17,8 +16,6 @@ fn labelled(mut spec: ServiceSpec) -> ServiceSpec {
 
 fn harness() -> Harness {
     let mut h = Harness::new(&["a", "b", "c"]);
-    let format = Feature::NamedVolumes.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     h.set_volume_claims(true).unwrap();
     h
 }
@@ -256,14 +253,4 @@ fn data_that_was_given_up_holds_no_task() {
     h.give_up().unwrap();
     h.advance(Duration::from_secs(30));
     assert_eq!(h.placements(&id), "b:1");
-}
-
-#[test]
-fn named_volumes_are_not_logged_while_an_older_manager_remains() {
-    let mut h = Harness::new(&["a"]);
-    let format = Feature::NamedVolumes.format() - 1;
-    h.write(vec![Change::RaiseFormat { format }]);
-    h.has_volumes("a", &[("data", "", false)]);
-    let copies = &h.store.node(&"a".into()).unwrap().copies;
-    assert_eq!((copies.is_reported, &copies.named), (true, &None));
 }

@@ -104,15 +104,13 @@ fn each_phase_waits_for_all_nodes() {
 
 #[test]
 fn a_new_root_outdates_the_last_backup_and_makes_the_next_one_due() {
-    let newest = model::Feature::OutdatedBackups.format();
-    for (format, paused) in [(newest, false), (newest, true), (newest - 1, false)] {
+    for paused in [false, true] {
         let mut harness = Harness::reporting();
         let schedule = Schedule {
             paused,
             ..Schedule::default()
         };
         harness.write(vec![
-            Change::RaiseFormat { format },
             Change::Backup(BackupChange::SetSchedule(Box::new(schedule))),
             Change::Backup(BackupChange::Saved),
         ]);
@@ -125,7 +123,7 @@ fn a_new_root_outdates_the_last_backup_and_makes_the_next_one_due() {
         let after = harness.cluster_now().backups.clone();
         assert_eq!(after.schedule, before.schedule);
         assert_eq!(after.due > before.due, !paused);
-        assert_eq!(after.predates_root, format == newest);
+        assert!(after.predates_root);
         harness.write(vec![Change::Backup(BackupChange::Saved)]);
         assert!(!harness.cluster_now().backups.predates_root);
     }
@@ -223,17 +221,6 @@ fn nodes_that_cannot_take_part_are_named() {
     let error = harness.rotate_to("new").unwrap_err().to_string();
     assert!(
         error.contains("not reported theirs yet: host-b;"),
-        "{error}"
-    );
-    let description = Box::new(NodeDescription {
-        features: model::feature::Release::V0_2.features(),
-        ..description("b")
-    });
-    let id = "b".into();
-    harness.write(vec![Change::SetNodeDescription { id, description }]);
-    let error = harness.rotate_to("new").unwrap_err().to_string();
-    assert!(
-        error.contains("does not know CA rotation: host-b;"),
         "{error}"
     );
     assert_eq!(harness.cluster_now().trust, Default::default());

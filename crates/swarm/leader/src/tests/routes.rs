@@ -2,11 +2,9 @@
 
 use super::facts::publishing;
 use super::*;
-use model::Feature;
 use model::actor::{Grant, UserRole};
 use model::address::AddressSpec;
-use model::feature::Release;
-use model::route::{UNHEALTHY_LABEL, UNREADY, of_labels};
+use model::route::of_labels;
 use model::routing::RoutingWrite;
 use model::service::{EndpointMode, EndpointSpec, FailureAction, UpdateConfig, UpdateState};
 
@@ -14,28 +12,8 @@ const LONG: Duration = Duration::from_secs(30);
 const CHAIN: &str = "-----BEGIN CERTIFICATE-----\r\nAAAA\r\n-----END CERTIFICATE-----\r\n";
 const KEY: &str = "-----BEGIN EC PRIVATE KEY-----\r\nhiddenAA\r\n-----END EC PRIVATE KEY-----\r\n";
 
-fn describe(h: &mut Harness, id: &str, release: Release) {
-    let description = Box::new(NodeDescription {
-        features: release.features(),
-        ..description(id)
-    });
-    h.write(vec![Change::SetNodeDescription {
-        id: id.into(),
-        description,
-    }]);
-}
-
-/// The nodes `a` and `b` of this version, and `old` of the one before.
 fn swarm() -> Harness {
-    let mut h = Harness::new(&["a", "b", "old"]);
-    h.write(vec![Change::RaiseFormat {
-        format: Feature::Routes.format(),
-    }]);
-    describe(&mut h, "a", Release::CURRENT);
-    describe(&mut h, "b", Release::CURRENT);
-    describe(&mut h, "old", Release::V0_3);
-    h.settle();
-    h
+    Harness::new(&["a", "b", "c"])
 }
 
 fn with_routes(mut spec: ServiceSpec, texts: &[&str]) -> ServiceSpec {
@@ -120,7 +98,6 @@ fn only_a_route_to_a_new_port_replaces_tasks() {
         (status.state, status.total_slots),
         (UpdateState::Completed, 3)
     );
-    assert!(!h.spread(&id).contains_key("old"));
     let ingress = h.store.networks().next().unwrap().clone();
     assert_eq!(
         (ingress.hosts.len(), h.service(&id).endpoint.addresses.len()),
@@ -142,7 +119,7 @@ fn only_a_route_to_a_new_port_replaces_tasks() {
 }
 
 #[test]
-fn with_a_published_port_only_tasks_on_older_nodes_are_replaced() {
+fn with_a_published_port_no_task_is_replaced() {
     let mut h = swarm();
     let spec = || ServiceSpec {
         endpoint: publishing("web", 8080).endpoint,
@@ -154,8 +131,7 @@ fn with_a_published_port_only_tasks_on_older_nodes_are_replaced() {
     let port = spec().endpoint.unwrap().ports[0].target;
     let route = format!("http://a.b,port={port}");
     let after = updated(&mut h, &id, with_routes(spec(), &[&route]));
-    assert_eq!((after.len(), after.intersection(&before).count()), (3, 2));
-    assert!(!h.spread(&id).contains_key("old"));
+    assert_eq!((after.len(), after.intersection(&before).count()), (3, 3));
 }
 
 #[test]
@@ -201,29 +177,6 @@ fn a_failed_first_route_is_rolled_back_and_not_the_image() {
     h.write(vec![Change::SetTaskStatus { id: task, status }]);
     h.advance(LONG);
     assert_eq!(*h.service(&id).spec, spec("image:2", &[]));
-}
-
-#[test]
-fn tasks_that_may_be_unready_avoid_older_nodes() {
-    let mut h = swarm();
-    let labels = [(UNHEALTHY_LABEL.into(), UNREADY.into())].into();
-    let plain = h.create(replicated("plain", 3));
-    let id = h.create(ServiceSpec { labels, ..web(&[]) });
-    h.settle();
-    assert!(h.spread(&plain).contains_key("old"));
-    assert_eq!((h.running(&id).len(), h.spread(&id).get("old")), (3, None));
-}
-
-#[test]
-fn older_managers_prevent_routes_and_addresses() {
-    let mut h = Harness::new(&["a"]);
-    refused(
-        &mut h,
-        create(web(&["http://a.b,port=80"])),
-        "does not know routes",
-    );
-    let add = routing(RoutingWrite::AddAddress(AddressSpec::default()));
-    refused(&mut h, add, "does not know floating addresses");
 }
 
 #[test]
@@ -474,8 +427,7 @@ fn a_renewal_is_recorded_for_a_host_with_an_https_route() {
         &h,
         Some(model::site_certificate::AccountBinding { id, key }),
     );
-    refused(&mut h, bound, "external account bindings");
-    h.execute(update(&h, None)).unwrap();
+    h.execute(bound).unwrap();
     let mut site = (**h.store.site_certificate("a.b").unwrap()).clone();
     site.history = vec![h.store.cluster().unwrap().meta.updated_at; 5];
     let (expected, certificate) = (site.meta.changed, Box::new(site));
@@ -505,11 +457,8 @@ fn an_address_is_added_moved_and_removed() {
     h.execute(add_address("192.0.2.10/24", "")).unwrap();
     assert_eq!(holder(&h), Some("a".into()));
     refused(&mut h, add_address("192.0.2.10/25", ""), "already exists");
-    refused(
-        &mut h,
-        relocate(Some("old")),
-        "does not know floating addresses",
-    );
+    h.store_as_old("c");
+    refused(&mut h, relocate(Some("c")), "runs starling 0.6.0");
     refused(&mut h, relocate(Some("gone")), "node gone not found");
     h.execute(relocate(None)).unwrap();
     assert_eq!(holder(&h), Some("b".into()));

@@ -1,11 +1,11 @@
 //! What routers are told, and how far they have followed.
 
 use super::*;
+use model::Availability;
 use model::network::{MemberFact, ServiceFact};
 use model::route::{self, ROUTE_LABEL};
 use model::routing::RoutingChange;
 use model::site_certificate::{CertificateChange, Issued, PrivateKey, SiteCertificate};
-use model::{Availability, Feature};
 
 pub(super) const SITE: &str = "https://shop.test,port=8000";
 const SECOND: Duration = Duration::from_secs(1);
@@ -13,8 +13,6 @@ const SECOND: Duration = Duration::from_secs(1);
 /// A swarm of this version, whose hosts have supervisors and answer probes.
 pub(super) fn current(nodes: &[&str]) -> Harness {
     let mut h = Harness::new(nodes);
-    let format = Feature::Routes.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     (h.absence_limit, h.presence_port) = (Some(60 * SECOND), Some(7946));
     for id in nodes.iter().map(|id| NodeId::from(*id)) {
         h.upgraded.insert(id.clone());
@@ -148,11 +146,8 @@ fn report_unready(h: &mut Harness, id: &TaskId, unready: bool) {
 }
 
 #[test]
-fn without_routes_a_session_gets_one_empty_update_and_an_older_node_none() {
-    let mut h = current(&["a", "b"]);
-    h.upgraded.remove("b");
-    agent(&mut h, "b").updates.clear();
-    h.connect(&"b".into());
+fn without_routes_a_session_gets_one_empty_update() {
+    let mut h = current(&["a"]);
     h.create(replicated("db", 3));
     issue(&mut h, "shop.test", "key");
     h.settle();
@@ -164,8 +159,6 @@ fn without_routes_a_session_gets_one_empty_update_and_an_older_node_none() {
     h.create(routed("web", 1, SITE));
     h.settle();
     assert!(keys(&h, "a").contains(&RoutingKey::Router));
-    assert_eq!(h.agents["b"].updates, []);
-    assert_eq!(h.routers_follow, h.store.index());
 }
 
 #[test]

@@ -23,18 +23,13 @@ const LONG: Duration = Duration::from_secs(40);
 /// A cluster in which the image `bad` does not start.
 fn start() -> Harness {
     let mut h = Harness::new(&["a"]);
-    h.write(vec![Change::RaiseFormat {
-        format: model::Feature::Stacks.format(),
-    }]);
     h.agents.get_mut("a").unwrap().missing_image = Some("bad");
     h
 }
 
-/// The same with all managers and nodes of this version.
+/// The same with a node of this version, whose host answers probes.
 fn start_current() -> Harness {
     let mut h = super::routing::current(&["a"]);
-    let format = model::Feature::Handovers.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     h.agents.get_mut("a").unwrap().missing_image = Some("bad");
     h
 }
@@ -468,31 +463,30 @@ fn a_rollback_takes_the_current_credentials_only_to_their_own_registry() {
 }
 
 #[test]
-fn a_rollback_restores_the_source_which_older_managers_never_get() {
-    for (mut h, expected) in [(start_current(), ["a1", "b2", "a1"]), (start(), [""; 3])] {
-        for (commit, message, is_valid) in [
-            ("a1", "", true),
-            ("main", "", false),
-            ("b2", "a\nb", false),
-            ("b2", "b", true),
-        ] {
-            let mut write = deployment(&h, &[app("web", commit)], &[], None);
-            if let Write::Stack(StackWrite {
-                action: StackAction::Deploy(plan),
-                ..
-            }) = &mut write
-            {
-                (plan.source.commit, plan.source.message) = (commit.into(), message.into());
-            }
-            assert_eq!(h.execute(write).is_ok(), is_valid);
-            h.advance(LONG);
+fn a_rollback_restores_the_source() {
+    let mut h = start_current();
+    for (commit, message, is_valid) in [
+        ("a1", "", true),
+        ("main", "", false),
+        ("b2", "a\nb", false),
+        ("b2", "b", true),
+    ] {
+        let mut write = deployment(&h, &[app("web", commit)], &[], None);
+        if let Write::Stack(StackWrite {
+            action: StackAction::Deploy(plan),
+            ..
+        }) = &mut write
+        {
+            (plan.source.commit, plan.source.message) = (commit.into(), message.into());
         }
-        roll_back(&mut h, 1);
-        assert_eq!(
-            Vec::from_iter(shop(&h).revisions.iter().map(|it| &it.source.commit)),
-            expected
-        );
+        assert_eq!(h.execute(write).is_ok(), is_valid);
+        h.advance(LONG);
     }
+    roll_back(&mut h, 1);
+    assert_eq!(
+        Vec::from_iter(shop(&h).revisions.iter().map(|it| &it.source.commit)),
+        ["a1", "b2", "a1"]
+    );
 }
 
 #[test]

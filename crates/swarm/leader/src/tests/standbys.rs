@@ -27,7 +27,7 @@ use model::volume::moves::{Order, Pass};
 use model::volume::standby::{
     CopyReport, Job, Orders, Report, STANDBY_LABEL, Snapshot, StandbyChange, Standbys, Status,
 };
-use model::{Claim, Feature, StandbyId};
+use model::{Claim, StandbyId};
 
 const SECOND: Duration = Duration::from_secs(1);
 const AUTO: &str = "every=10s,failover=auto,max-loss=1m";
@@ -73,13 +73,12 @@ fn copy(id: &StandbyId) -> CopyReport {
 impl Swarm {
     fn with(label: &str) -> Swarm {
         let (h, id) = harness_with_db();
-        let mut swarm = Swarm::around(h, id, Feature::Standbys.format());
+        let mut swarm = Swarm::around(h, id);
         swarm.deploy(labelled(db(1), label));
         swarm
     }
 
-    fn around(mut h: Harness, db: ServiceId, format: u32) -> Swarm {
-        h.write(vec![Change::RaiseFormat { format }]);
+    fn around(mut h: Harness, db: ServiceId) -> Swarm {
         for node in ["a", "b", "c"] {
             h.upgraded.insert(node.into());
             h.connect(&node.into());

@@ -2,11 +2,11 @@
 
 use super::routing::{current, routed};
 use super::*;
+use model::Task;
 use model::network::{Fact, ServiceFact};
 use model::route::Route;
 use model::routing::RoutedService;
 use model::service::{FailureAction, UpdateConfig, UpdateOrder, UpdateState};
-use model::{Feature, Task};
 
 const LONG: Duration = Duration::from_secs(30);
 const OLD: &str = "http://shop.test,port=8000";
@@ -28,8 +28,6 @@ fn web(route: &str, image: &str, failure_action: FailureAction) -> ServiceSpec {
 
 fn started(spec: ServiceSpec) -> (Harness, ServiceId) {
     let mut h = current(&["a"]);
-    let format = Feature::Readiness.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     let id = h.create(spec);
     h.settle();
     (h, id)

@@ -67,11 +67,6 @@ fn of_two_concurrent_first_users_only_one_sets_the_ca() {
 #[test]
 fn invalid_users_are_refused() {
     let mut harness = Harness::new(&["a"]);
-    let pattern = harness.execute(create("ann", deployer(&["pr-*"], &[]), "ca"));
-    assert!(pattern.is_err(), "an older manager remains");
-    harness.write(vec![model::Change::RaiseFormat {
-        format: model::Feature::Releases.format(),
-    }]);
     let mut viewer = deployer(&["shop"], &[]);
     viewer.role = UserRole::Viewer;
     for (name, grant, why) in [

@@ -108,21 +108,3 @@ fn a_node_speaks_only_for_its_own_tasks() {
     site.uses(&[400]);
     assert_eq!(site.weight(), 0);
 }
-
-#[test]
-fn nothing_is_stored_while_an_older_manager_remains() {
-    let mut h = Harness::new(&["a"]);
-    h.write(vec![Change::RaiseFormat {
-        format: model::feature::Release::V0_6.format(),
-    }]);
-    let app = h.start(replicated("app", 1));
-    assert_eq!(
-        Site {
-            h,
-            app,
-            ..Site::new()
-        }
-        .uses(&[400]),
-        0
-    );
-}

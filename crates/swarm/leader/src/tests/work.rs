@@ -21,9 +21,7 @@ use store::Budget;
 /// Nodes of this version, with claims and a destination for backups.
 fn swarm(nodes: usize) -> Harness {
     let mut h = Harness::with(Vec::from_iter((0..nodes).map(|n| node(&format!("n{n}")))));
-    let format = model::Feature::FailoverOptions.format();
     let destination = VolumeBackupChange::SetDestination(Box::<Destination>::default());
-    h.write(vec![Change::RaiseFormat { format }]);
     h.write(vec![Change::VolumeBackups(destination)]);
     h.upgraded.extend(h.agents.keys().cloned());
     h.reconnect_all();

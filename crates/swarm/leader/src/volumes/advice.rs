@@ -1,10 +1,9 @@
 //! The one way to protect a volume that messages advise: `--protect` for a stack, and its labels for any other service.
 
+use model::Service;
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::standby::STANDBY_LABEL;
-use model::{Feature, Service};
 use notation::mounts::{PROTECTED_LABEL, PROTECTED_STANDBY, protected_backups};
-use store::Store;
 
 /// The advice for a service of a stack. `None` without a stack, or if the option is in force and has not helped.
 pub fn deploy_protected(service: &Service) -> Option<String> {
@@ -24,9 +23,8 @@ pub fn standby_label() -> String {
 }
 
 /// The label for backups that `--protect` would set, for a volume with synchronous standbys or without.
-pub fn backup_label(view: &Store, is_sync: bool) -> String {
-    let is_auto = is_sync && view.nodes().all(|node| node.has(Feature::AutoBackups));
-    let value = protected_backups(if is_auto { "auto" } else { "1h" });
+pub fn backup_label(is_sync: bool) -> String {
+    let value = protected_backups(if is_sync { "auto" } else { "1h" });
     format!("{BACKUP_LABEL}={value}")
 }
 

@@ -7,9 +7,7 @@
 use crate::recovery::{dismiss, freeze_mounters, is_unconfirmed};
 use model::volume::copies::{Copies, MAX_COPIES, VolumeCopy, bounded};
 use model::volume::named::NamedVolumes;
-use model::{
-    Change, Claim, ClaimState, Feature, Intent, Node, NodeId, NodeState, Role, Task, TaskState,
-};
+use model::{Change, Claim, ClaimState, Intent, Node, NodeId, NodeState, Role, Task, TaskState};
 use std::collections::BTreeMap;
 use store::Store;
 
@@ -19,30 +17,19 @@ const FOUND: &str = "(found)";
 /// A copy with its node.
 type Held<'a> = (&'a Node, &'a VolumeCopy);
 
-/// The change for a node's report, or `None` if it has no news or older managers could not read it.
+/// The change for a node's report, or `None` if it has no news.
 pub fn report(view: &Store, id: &NodeId, copies: &Copies) -> Option<Change> {
     let node = view.node(id)?;
     let list = bounded(copies.list.to_vec());
-    let named = copies
-        .named
-        .as_ref()
-        .filter(|_| view.has(Feature::NamedVolumes));
-    let known = |named: &NamedVolumes| {
-        let mut named = named.list.to_vec();
-        // A node may have stamps from another swarm.
-        if !view.has(Feature::DisposableStacks) {
-            named.iter_mut().for_each(|it| it.stamp.clear());
-        }
-        NamedVolumes::bounded(named, &list)
-    };
+    let bound = |named: &NamedVolumes| NamedVolumes::bounded(named.list.to_vec(), &list);
     let copies = Copies {
         is_reported: copies.is_reported,
-        named: named.map(known),
+        named: copies.named.as_ref().map(bound),
         list: list.into(),
     };
     let is_news = view.copies_after(node, &copies) != node.copies;
     let id = id.clone();
-    (is_news && view.has(Feature::Copies)).then_some(Change::SetNodeCopies { id, copies })
+    is_news.then_some(Change::SetNodeCopies { id, copies })
 }
 
 fn settle<'a>(volume: &str, copies: impl IntoIterator<Item = Held<'a>>) -> Option<Change> {
@@ -101,7 +88,7 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
                     *count += 1;
                     // A node must not fill the state with claims.
                     match *count <= MAX_COPIES {
-                        true => claim_copy(view, None, (node, copy)),
+                        true => claim_copy(None, (node, copy)),
                         false => Vec::new(),
                     }
                 }
@@ -122,7 +109,8 @@ fn is_missing(view: &Store, claim: &Claim) -> bool {
         let Copies {
             is_reported, list, ..
         } = &node.copies;
-        let is_whole = *is_reported && node.has(Feature::Copies) && list.len() < MAX_COPIES;
+        // The stored list of a node below the floor may come from its tasks alone.
+        let is_whole = *is_reported && !node.features().is_below_floor() && list.len() < MAX_COPIES;
         is_whole && list.iter().all(|it| it.name != claim.volume)
     })
 }
@@ -209,24 +197,22 @@ fn follow(view: &Store, claim: &Claim, held: Held<'_>, is_recovering: bool) -> V
     }
     let volume = claim.volume.clone();
     changes.push(Change::RemoveClaim { volume });
-    changes.extend(claim_copy(view, Some(claim), held));
+    changes.extend(claim_copy(Some(claim), held));
     changes
 }
 
 /// Claims a copy, which continues the data of the `replaced` claim.
-fn claim_copy(view: &Store, replaced: Option<&Claim>, (node, copy): Held<'_>) -> Vec<Change> {
+fn claim_copy(replaced: Option<&Claim>, (node, copy): Held<'_>) -> Vec<Change> {
     let service = replaced.map_or(FOUND, |claim| claim.service.as_str());
     // A copy that is known only from a task may lack its mark.
-    let state = match node.has(Feature::Copies) && node.copies.is_reported {
+    let state = match !node.features().is_below_floor() && node.copies.is_reported {
         true => ClaimState::Marked,
         false => ClaimState::Adopted,
     };
     let (volume, mark) = (copy.volume.clone(), copy.mark.as_str().into());
     let mut claim = Claim {
         follows: copy.follows.clone(),
-        origin: replaced
-            .and_then(Claim::next_origin)
-            .filter(|_| view.has(Feature::BackupHistories)),
+        origin: replaced.and_then(Claim::next_origin),
         ..Claim::with_mark(volume, mark, service, node, state)
     };
     if let Some(replaced) = replaced {

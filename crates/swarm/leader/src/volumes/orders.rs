@@ -10,7 +10,7 @@ use model::volume::backup::{self as volume_backup, Access, Destination, IMAGES_R
 use model::volume::copies::Copies;
 use model::volume::orders::{Answer, Orders, Part};
 use model::volume::standby::Status;
-use model::{BackupRunId, Change, Feature, IdSource, NodeId, Timestamp};
+use model::{BackupRunId, Change, IdSource, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
@@ -230,16 +230,10 @@ impl Planner {
     }
 }
 
-/// Decides about a node's list of copies. While older managers remain, the log can take only some of the list, or
-/// none. The part then gets no answer, so that it is taken again later.
+/// Decides about a node's list of copies.
 fn take_copies(view: &Store, node: &NodeId, mut copies: Copies) -> Decision {
     copies.is_reported = true;
-    let is_whole =
-        view.has(Feature::Copies) && (copies.named.is_none() || view.has(Feature::NamedVolumes));
-    Decision {
-        changes: Vec::from_iter(copies::report(view, node, &copies)),
-        answer: is_whole.then_some(Answer::Recorded),
-    }
+    Decision::record(copies::report(view, node, &copies))
 }
 
 /// The names of the repositories that an order writes.

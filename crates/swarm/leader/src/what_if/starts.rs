@@ -2,7 +2,6 @@
 
 use super::loss::Loss;
 use model::container::Healthcheck;
-use model::feature::Release;
 use model::service::UpdateState;
 use model::start::Verdict;
 use model::{Service, Task};
@@ -33,12 +32,10 @@ impl Loss<'_> {
         if let Some(observed) = earlier.filter_map(|it| it.start_time).max() {
             return START + observed;
         }
-        let node = task.placed_on().and_then(|id| view.node(id));
-        let probes_early = node.is_some_and(|it| it.features().has_all(Release::V0_7.features()));
         let check = task.spec.container.healthcheck.iter();
         let waits = check.filter(|it| it.test != ["NONE"]).map(|check| {
             let interval = match check.interval {
-                _ if probes_early && check.start_interval.is_zero() => Duration::ZERO,
+                _ if check.start_interval.is_zero() => Duration::ZERO,
                 Duration::ZERO => Healthcheck::DEFAULT_INTERVAL,
                 interval => interval,
             };

@@ -127,7 +127,7 @@ impl Loss<'_> {
             None if claim.backups.iter().all(|it| it.policy.every.is_none()) => (
                 "it has no standby".into(),
                 deploy_protected(service).unwrap_or_else(|| {
-                    let backups = backup_label(self.before.view, true);
+                    let backups = backup_label(true);
                     format!("{}, and {backups} for backups", get_standbys(service))
                 }),
             ),

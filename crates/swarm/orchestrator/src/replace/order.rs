@@ -7,7 +7,7 @@ use model::container::{Mount, MountKind};
 use model::network::PublishMode;
 use model::reboot::Step;
 use model::service::{EndpointSpec, UpdateConfig, UpdateOrder, UpdateState};
-use model::{Feature, ServiceSpec, SlotKey, Task, TaskSpec, secret_or_config};
+use model::{ServiceSpec, SlotKey, Task, TaskSpec, secret_or_config};
 
 /// The order in one slot.
 pub(crate) struct Order {
@@ -80,10 +80,7 @@ fn of_drain(plan: &ServicePlan<'_>, members: &[Member]) -> Option<UpdateOrder> {
 /// A service's only task moves back after a reboot as it has left: without an outage.
 fn after_reboot(plan: &ServicePlan<'_>, members: &[Member]) -> Option<UpdateOrder> {
     let (view, spec) = (plan.view, &plan.service.spec);
-    let (run, _) = view
-        .reboots()
-        .current()
-        .filter(|_| spec.replicas() == 1 && view.has(Feature::Weights))?;
+    let (run, _) = view.reboots().current().filter(|_| spec.replicas() == 1)?;
     let starts_first = run.step == Step::Rebalancing
         && members.iter().any(Member::is_rebalanced)
         && view.sharing_host(plan.service).is_none()

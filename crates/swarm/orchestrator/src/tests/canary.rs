@@ -425,7 +425,11 @@ fn canaries_wait_for_dependencies_and_dependents_for_the_promotion() {
     for name in ["next", "last"] {
         let status = world.service_as(name).update_status.clone().unwrap();
         assert!(status.is_behind_promotion(), "{status:?}");
-        assert_eq!(status.reason, None, "the log format lacks the field");
+        let stored = model::UpdateStatus {
+            reason: None,
+            ..status.clone()
+        };
+        assert!(stored.is_behind_promotion(), "as 0.3.0 has stored it");
         let reworded = model::UpdateStatus {
             message: "held until someone promotes".into(),
             reason: Some(model::reason::Reason::DependencyPromotion),

@@ -3,7 +3,6 @@
 use super::world::{SECOND, World, config, force, image, restart};
 use crate::{claims_to_adopt, silence_reason};
 use model::container::{Mount, MountKind};
-use model::feature::Release;
 use model::service::{UpdateOrder, UpdateState};
 use model::task::{ContainerStatus, RestartCondition};
 use model::volume::moves::{MoveChange, Pass, Phase, Progress};
@@ -27,8 +26,8 @@ fn writes(spec: &mut ServiceSpec) {
     mount(spec, "data", false);
 }
 
-/// Claims are on, and `n1` and `n2` run this release.
-fn world(release: Release) -> World {
+/// Claims are on.
+fn world() -> World {
     let mut world = World::with_nodes(&["n1", "n2"]);
     let cluster = world.store.cluster().unwrap();
     let (if_version, mut spec) = (cluster.meta.version, cluster.spec.clone());
@@ -39,9 +38,6 @@ fn world(release: Release) -> World {
         worker_token: None,
         manager_token: None,
     }]);
-    for node in ["n1", "n2"] {
-        world.edit_description(node, |it| it.features = release.features());
-    }
     world
 }
 
@@ -59,13 +55,12 @@ impl World {
 
 #[test]
 fn the_only_writer_gets_a_claim_once_it_runs_and_the_next_task_marks_it() {
-    for (release, replicas, name, state) in [
-        (Release::CURRENT, 2, "good", None),
-        (Release::CURRENT, 1, "hung", None),
-        (Release::V0_2, 1, "good", None),
-        (Release::CURRENT, 1, "good", Some(ClaimState::Adopted)),
+    for (replicas, name, state) in [
+        (2, "good", None),
+        (1, "hung", None),
+        (1, "good", Some(ClaimState::Adopted)),
     ] {
-        let mut world = world(release);
+        let mut world = world();
         world.create(replicas, |s| {
             writes(s);
             image(s, name);
@@ -89,7 +84,7 @@ fn a_claim_is_marked_once_a_task_that_was_sent_with_it_has_a_container() {
         (New, false, Ready, false, New),
         (Adopted, true, Ready, false, Adopted),
     ] {
-        let mut world = world(Release::CURRENT);
+        let mut world = world();
         world.silent.push("n1".into());
         world.create(1, writes);
         let id = world.live(1).id.clone();
@@ -154,7 +149,7 @@ fn only_a_reader_follows_a_marked_claim_to_another_node() {
         (true, "n1", ClaimState::Marked, false),
         (false, "n2", ClaimState::Marked, false),
     ] {
-        let mut world = world(Release::V0_2);
+        let mut world = world();
         world.create(1, |s| mount(s, "data", read_only));
         let before = world.ids();
         world.claim(node, "m", state);
@@ -165,7 +160,7 @@ fn only_a_reader_follows_a_marked_claim_to_another_node() {
 
 #[test]
 fn a_claimed_task_waits_for_its_down_node_and_takes_no_turn_in_a_drain() {
-    let mut world = world(Release::CURRENT);
+    let mut world = world();
     world.create(1, writes);
     world.node_state("n1", NodeState::Down);
     world.check("1:running");
@@ -188,7 +183,7 @@ fn a_claimed_task_waits_for_its_down_node_and_takes_no_turn_in_a_drain() {
 
 #[test]
 fn a_move_stops_the_task_and_its_pause_does_not_count_towards_a_deadline() {
-    let mut world = world(Release::CURRENT);
+    let mut world = world();
     world.create(1, writes);
     world.update(|s| {
         image(s, "hung");
@@ -235,7 +230,7 @@ fn scaling_down_keeps_the_lowest_slots_only_if_each_has_a_claimed_volume() {
         ("data{{.Task.Slot}}", true, "2:"),
         ("data", false, "2:"),
     ] {
-        let mut world = world(Release::CURRENT);
+        let mut world = world();
         world.create(2, |s| mount(s, source, read_only));
         world.end(1, TaskState::Failed);
         world.update(|s| s.mode = Mode::Replicated { replicas: Some(1) });

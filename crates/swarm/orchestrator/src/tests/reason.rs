@@ -5,7 +5,7 @@ use super::world::constraints;
 use model::container::{Mount, MountKind};
 use model::dependency::{Condition, Dependency};
 use model::reason::Reason;
-use model::{Change, Claim, ClaimState, Feature, NodeId, NodeState, ServiceSpec, Task};
+use model::{Change, Claim, ClaimState, NodeId, NodeState, ServiceSpec, Task};
 use std::sync::Arc;
 
 fn mount(spec: &mut ServiceSpec) {
@@ -66,16 +66,13 @@ fn a_task_on_a_lost_node_waits_only_for_a_claimed_volume() {
 }
 
 #[test]
-fn the_reason_of_an_update_is_stored_from_format_5() {
-    assert_eq!(Feature::Reasons.format(), 5);
-    for (format, stored) in [(4, None), (5, Some(Reason::Dependency))] {
-        let mut world = World::new();
-        world.commit(vec![Change::RaiseFormat { format }]);
-        world.create(1, |spec| {
-            let (service, condition) = ("db".into(), Condition::Started);
-            spec.depends_on.push(Dependency { service, condition });
-        });
-        assert_eq!(world.status().reason, stored);
-        assert_eq!(world.status().waits_for(), Some(Reason::Dependency));
-    }
+fn the_reason_of_an_update_is_stored_and_can_be_read_from_an_old_message() {
+    let mut world = World::new();
+    world.create(1, |spec| {
+        let (service, condition) = ("db".into(), Condition::Started);
+        spec.depends_on.push(Dependency { service, condition });
+    });
+    let mut status = world.status().clone();
+    assert_eq!(status.reason.take(), Some(Reason::Dependency));
+    assert_eq!(status.waits_for(), Some(Reason::Dependency));
 }

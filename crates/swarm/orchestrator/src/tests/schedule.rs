@@ -344,15 +344,13 @@ fn a_stopped_job_has_no_next_run() {
 }
 
 #[test]
-fn a_timeout_is_remembered_until_a_run_succeeds_unless_a_manager_is_older() {
+fn a_timeout_is_remembered_until_a_run_succeeds() {
     let mut world = world(ONCE, |s| schedule(s).timeout = Some(2 * MINUTE));
     world.advance(12 * MINUTE);
     assert_eq!(
         (world.run_state(), world.progress().has_failed),
-        (RunState::TimedOut, false)
+        (RunState::TimedOut, true)
     );
-    let format = model::Feature::Notifications.format();
-    world.commit(vec![Change::RaiseFormat { format }]);
     world.advance(19 * MINUTE);
     assert_eq!(
         (world.run_state(), world.progress().has_failed),

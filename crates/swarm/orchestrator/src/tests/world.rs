@@ -136,7 +136,7 @@ impl World {
         world.commit(vec![
             Change::CreateCluster(Box::new(cluster)),
             Change::RaiseFormat {
-                format: model::Feature::Claims.format(),
+                format: model::feature::Release::OLDEST_IN_SWARM.format(),
             },
         ]);
         for node in nodes {

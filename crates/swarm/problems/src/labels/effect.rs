@@ -3,13 +3,13 @@
 use super::{about, names, split};
 use crate::Kind;
 use crate::volumes::{SET_DESTINATION, TURN_ON};
+use model::Service;
 use model::container::{Mount, MountKind};
 use model::problem::Problem;
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::{CLAIM_LABEL, LocalVolume};
 use model::volume::standby::STANDBY_LABEL;
 use model::volume::storage::{Declared, Storage};
-use model::{Feature, Service};
 use notation::mounts::PROTECTED_LABEL;
 use scheduler::Mounter;
 use store::Store;
@@ -42,7 +42,7 @@ pub(super) fn of_service(view: &Store, service: &Service) -> Vec<Problem> {
         Ok(_) => {
             let destination = (!has_destination)
                 .then(|| gap("the swarm has no destination for them", SET_DESTINATION));
-            of_swarm(view, Feature::VolumeBackups)
+            of_swarm(view)
                 .or(destination)
                 .or_else(|| of_mounts(view, service, false))
         }
@@ -50,7 +50,7 @@ pub(super) fn of_service(view: &Store, service: &Service) -> Vec<Problem> {
     let of_standbys = match &labels.standbys {
         Err(why) => Some(invalid(why)),
         Ok(None) => None,
-        Ok(Some(_)) => of_swarm(view, Feature::Standbys).or_else(|| of_mounts(view, service, true)),
+        Ok(Some(_)) => of_swarm(view).or_else(|| of_mounts(view, service, true)),
     };
     let problem = |kind: Kind, what: &str, found: Option<Gap>| {
         let Gap {
@@ -71,13 +71,7 @@ pub(super) fn of_service(view: &Store, service: &Service) -> Vec<Problem> {
     both.into_iter().flatten().collect()
 }
 
-fn of_swarm(view: &Store, feature: Feature) -> Option<Gap> {
-    if !view.has(feature) {
-        return Some(gap(
-            "a manager runs a version of starling that does not know them",
-            "upgrade all managers",
-        ));
-    }
+fn of_swarm(view: &Store) -> Option<Gap> {
     (!view.claims_are_on()).then(|| gap("volume claims are off", format!("run {TURN_ON}")))
 }
 

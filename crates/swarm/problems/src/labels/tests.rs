@@ -12,7 +12,7 @@ use model::volume::claim::CLAIM_LABEL;
 use model::volume::copies::Copies;
 use model::volume::named::{NamedVolume, NamedVolumes};
 use model::volume::standby::{Member, STANDBY_LABEL, StandbyChange, Standbys};
-use model::{Change, Claim, ClaimState, Feature, Mode};
+use model::{Change, Claim, ClaimState, Mode};
 use std::sync::Arc;
 
 const AUTO: &str = "failover=auto";
@@ -68,11 +68,9 @@ impl World {
     fn new(managers: &str, specs: impl IntoIterator<Item = ServiceSpec>) -> World {
         let mut store = swarm();
         let first = Node::clone(store.node(&"n".into()).unwrap());
-        let format = Feature::NamedVolumes.format();
-        let mut changes = vec![
-            Change::RaiseFormat { format },
-            Change::VolumeBackups(VolumeBackupChange::SetDestination(Box::default())),
-        ];
+        let mut changes = vec![Change::VolumeBackups(VolumeBackupChange::SetDestination(
+            Box::default(),
+        ))];
         let node = |id: &str| Node {
             id: id.into(),
             ..first.clone()
@@ -442,8 +440,6 @@ fn a_stack_for_one_host_is_told_which_volumes_to_move() {
             member("cache", "z"),
         ],
     );
-    let format = Feature::OneHost.format();
-    apply(&mut world.0, vec![Change::RaiseFormat { format }]);
     world.claim("x", "n");
     world.claim("y", "n");
     world.lists(&[]);

@@ -125,9 +125,9 @@ fn a_restore_names_its_nodes_until_the_leader_has_ended_the_wait() {
 
 #[test]
 fn a_backup_of_the_swarm_that_names_a_former_destination_is_a_problem() {
-    let (mut store, format) = (swarm(), Feature::FormerDestinations.format());
+    let mut store = swarm();
     let saved = || Change::Backup(model::backup::BackupChange::Saved);
-    apply(&mut store, vec![Change::RaiseFormat { format }, saved()]);
+    apply(&mut store, vec![saved()]);
     change(
         &mut store,
         VolumeBackupChange::SetDestination(Box::default()),

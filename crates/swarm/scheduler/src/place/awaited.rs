@@ -68,7 +68,7 @@ fn just_arrived(view: &Store) -> impl Iterator<Item = &Claim> {
 impl Awaited {
     pub(crate) fn of(view: &Store) -> Awaited {
         let mut awaited = Awaited::default();
-        if view.claims().len() == 0 || !view.has(model::Feature::Weights) {
+        if view.claims().len() == 0 {
             return awaited;
         }
         let coming = view

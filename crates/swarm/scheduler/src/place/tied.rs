@@ -13,8 +13,7 @@ use crate::{SyncVolumes, asks_for_sync, ports};
 use model::task::GenericResource;
 use model::volume::claim::LocalVolume;
 use model::{
-    Availability, Change, Claim, ClaimState, DesiredState, Feature, Node, NodeId, NodeState,
-    Operation, Task,
+    Availability, Change, Claim, ClaimState, DesiredState, Node, NodeId, NodeState, Operation, Task,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -635,13 +634,11 @@ impl<'a> Placer<'a> {
             of_service: spread.on(node) + spread.overlapping_on(node) + held,
             ports_taken: self.index.ports_taken(self.view, no, &asked_ports),
         };
-        let is_too_old = !ties.volumes.is_empty() && !node.has(Feature::Claims);
         // A task that can run only beside its data is better started on a nearly full disk than left down.
         let is_claimed = |volume: &LocalVolume| self.view.claim(&volume.name).is_some();
         let ignores_disk = ties.predecessor.is_none() && ties.volumes.iter().any(is_claimed);
         let counts = |filter: &Filter| !(ignores_disk && *filter == Filter::Disk);
-        let refusal = demand.refusals(&seen).find(counts);
-        match refusal.or(is_too_old.then_some(Filter::Version)) {
+        match demand.refusals(&seen).find(counts) {
             Some(filter) => Err(refused(filter, &seen)),
             None => Ok(demand.claim(node, Some(&in_use)).unwrap_or_default()),
         }

@@ -13,7 +13,7 @@ use crate::memory::{clearly_less, is_half_full, may_have_lacked_memory, share};
 use crate::one_host::sum;
 use model::task::{ReplaceReason, Resources};
 use model::usage::{MIN_WEIGHT, size};
-use model::{Feature, NodeId, Service, ServiceId, Task, TaskState};
+use model::{NodeId, Service, ServiceId, Task, TaskState};
 use store::Memory;
 
 /// The most hosts among which each task with a weight is given the emptiest, by checking them all. In a larger swarm,
@@ -116,10 +116,7 @@ impl<'a> Placer<'a> {
 
     pub(super) fn origin(&self, task: &'a Task) -> Origin<'a> {
         let view = self.view;
-        let Some(service) = view
-            .service(&task.service)
-            .filter(|_| task.node.is_none() && view.has(Feature::Weights))
-        else {
+        let Some(service) = view.service(&task.service).filter(|_| task.node.is_none()) else {
             return Origin::default();
         };
         let limit = u64::try_from(task.spec.limits().memory_bytes)
@@ -196,7 +193,7 @@ impl<'a> Placer<'a> {
         is_first: bool,
     ) -> Result<Pressure, String> {
         let (view, id, asked) = (self.view, &host.node.id, task.spec.reservations());
-        if task.node.is_some() || !view.has(Feature::Weights) {
+        if task.node.is_some() {
             return Ok(Pressure::default());
         }
         let (mut memory, mut usage) = (self.memory_of(no, host), host.usage);

@@ -63,11 +63,7 @@ fn services_with_the_same_rules_share_the_search_for_suitable_nodes_and_its_expl
         ("mem=1", true),
     ] {
         let spec = task_spec(text);
-        let demand = Demand::with(
-            &spec,
-            None,
-            scheduler.rules.of(&spec, None, Default::default()),
-        );
+        let demand = Demand::with(&spec, None, scheduler.rules.of(&spec, Default::default()));
         let shape = scheduler.index.shape(&demand);
         if first.is_none() {
             reasons.known(&scheduler.index, &demand);

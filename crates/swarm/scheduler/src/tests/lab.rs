@@ -96,8 +96,7 @@ pub(super) fn node(line: &str) -> Node {
             Some((label, value)) => {
                 labels.insert(label.into(), value.into());
             }
-            None if word == "old" => description.features = Release::V0_1.features(),
-            None if word == "0.2.0" => description.features = Release::V0_2.features(),
+            None if word == "old" => description.features = Release::V0_6.features(),
             None if word == "full" => description.disk_nearly_full = true,
             None if word == "drain" => node.spec.availability = Availability::Drain,
             None if word == "manager" => node.role = Role::Manager,

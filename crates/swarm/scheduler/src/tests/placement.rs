@@ -43,42 +43,15 @@ fn a_host_port_is_assigned_to_one_task_per_node() {
 }
 
 #[test]
-fn a_node_gets_no_task_with_a_feature_of_a_later_release() {
-    use model::Feature;
-    use model::feature::{NeededBy, Release};
-    for (feature, setting) in [
-        (Feature::PublishedPorts, "port=80"),
-        (Feature::SwapLimits, "swap=0"),
-        (Feature::MonitorSocket, "monitor=/api.sock"),
-    ] {
-        assert!(feature.needed_by().contains(&NeededBy::OwnNode));
-        let (before, since) = match feature.since() {
-            Release::V0_2 => ("a old", "a 0.2.0"),
-            _ => ("a 0.2.0", "a"),
-        };
-        let mut fixture = Fixture::new(before);
-        // What is cached for a service without the feature must not apply.
-        fixture.service("plain", "", 1..=1);
-        fixture.check("plain", "1: a");
-        fixture.service("db", setting, 1..=1);
-        let reason = "1: no suitable node (starling needs an upgrade on 1 node)";
-        fixture.check("db", reason);
-
-        let mut fixture = Fixture::new(since);
-        fixture.service("db", setting, 1..=1);
-        fixture.check("db", "1: a");
-    }
-}
-
-#[test]
-fn old_nodes_get_no_task_with_a_monitor_socket() {
-    let mut fixture = Fixture::new("a 0.2.0\nb");
-    fixture.service("proxy", "monitor=/api.sock max=1", 1..=2);
+fn a_node_below_the_floor_gets_no_task_until_it_has_upgraded() {
+    let mut fixture = Fixture::new("a old");
+    fixture.service("web", "", 1..=1);
     fixture.check(
-        "proxy",
-        "1: b
-         2: no suitable node (starling needs an upgrade on 1 node; max replicas per node limit exceed)",
+        "web",
+        "1: no suitable node (starling needs an upgrade on 1 node)",
     );
+    fixture.set_node("a");
+    fixture.check("web", "1: a");
 }
 
 #[test]

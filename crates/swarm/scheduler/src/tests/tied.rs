@@ -79,7 +79,7 @@ fn a_task_that_waits_for_its_volume_says_why() {
         ("a down", "", "a is down"),
         ("a pause", "", "a is paused"),
         ("a drain", "", "a is drained"),
-        ("a 0.2.0", "", "starling needs an upgrade on 1 node"),
+        ("a old", "", "starling needs an upgrade on 1 node"),
         (
             "a",
             "mem=1",

@@ -1,17 +1,18 @@
 //! The job of a floating address. Each of its tasks is made for the holder of that moment, and each move begins a run.
 //!
-//! Managers of 0.4.0 write the holder into the job's spec instead, so none of this happens while one remains.
+//! Entries before [`since::ADDRESS_JOBS`] write the holder into the job's spec instead.
 
 use super::Run;
+use crate::since;
 use model::address::{FloatingAddress, without_holder};
 use model::dependency::Hold;
 use model::schedule::JobRun;
-use model::{Feature, Service, ServiceSpec, TaskSpec};
+use model::{Service, ServiceSpec, TaskSpec};
 use std::sync::Arc;
 
 impl Run<'_> {
     fn address_of(&self, job: &ServiceSpec) -> Option<&FloatingAddress> {
-        if !job.mode.is_job() || !Feature::AddressChecks.is_in(self.format) {
+        if !job.mode.is_job() || self.format < since::ADDRESS_JOBS {
             return None;
         }
         self.tables.cluster()?.routing.address_of_job(&job.name)

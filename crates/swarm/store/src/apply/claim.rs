@@ -2,8 +2,9 @@
 
 use super::Run;
 use crate::guard::{ensure, exists, not_found};
+use crate::since;
 use model::volume::copies::{VolumeCopy, bounded, chain, chain_after};
-use model::{Change, Claim, ClaimState, Feature, Intent, NodeId, Refusal};
+use model::{Change, Claim, ClaimState, Intent, NodeId, Refusal};
 
 /// The name of this kind of object in refusals.
 const KIND: &str = "claim of volume";
@@ -25,7 +26,7 @@ impl Run<'_> {
                 let mut new = Claim::clone(claim);
                 new.fail_backup("its claim was replaced", self.at);
                 self.complete_chain(&mut new);
-                if new.state == ClaimState::New && Feature::BackupChecks.is_in(self.format) {
+                if new.state == ClaimState::New && self.format >= since::UNRELATED_MARKS {
                     new.unrelated.clone_from(&new.follows);
                 }
                 new.meta = self.new_meta();
@@ -58,8 +59,8 @@ impl Run<'_> {
         let copies = self.tables.copies_of(&claim.volume).into_iter();
         let settled = copies.map(|(_, copy)| copy).filter(|copy| copy.is_settled);
         let mut settled = Vec::from_iter(settled.cloned());
-        // A standby copy stands for its source, and so takes no room in the chain. Managers of 0.4.0 do not know that.
-        if Feature::NamedVolumes.is_in(self.format) {
+        // A standby copy stands for its source, and so takes no room in the chain.
+        if self.format >= since::STANDBY_SOURCES {
             for copy in &mut settled {
                 copy.mark = copy.source().unwrap_or(&copy.mark).to_owned();
             }
@@ -71,7 +72,7 @@ impl Run<'_> {
     /// Keeps the volume of a claim that ends as a copy, if its node has not reported it: the next claim must succeed it.
     fn remember_copy(&mut self, claim: &Claim) -> Result<(), Refusal> {
         let node = self.tables.nodes.get(&claim.node);
-        let Some(node) = node.filter(|_| Feature::Copies.is_in(self.format)) else {
+        let Some(node) = node.filter(|_| self.format >= since::COPIES) else {
             return Ok(());
         };
         let mut list = node.copies.list.to_vec();

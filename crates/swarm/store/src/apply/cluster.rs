@@ -2,7 +2,8 @@
 
 use super::Run;
 use crate::guard::{ensure, exists, tokens_are_valid, version};
-use model::{Change, Cluster, Feature, Refusal};
+use crate::since;
+use model::{Change, Cluster, Refusal};
 
 impl crate::Store {
     /// The swarm's stage of encryption.
@@ -75,8 +76,7 @@ impl Run<'_> {
                     // A restored cluster came from a backup, even if that does not record itself.
                     let backups = &mut new.backups;
                     let has_backup = backups.last_good.is_some() || backups.recovery.is_some();
-                    backups.predates_root =
-                        has_backup && Feature::OutdatedBackups.is_in(self.format);
+                    backups.predates_root = has_backup && self.format >= since::OUTDATED_BACKUPS;
                 }
                 if let Some(secrets) = secrets {
                     version(new.meta.version, secrets.if_version)?;

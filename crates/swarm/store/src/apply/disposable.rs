@@ -1,5 +1,4 @@
-//! The stamps of disposable stacks; see [`model::stack::disposable`]. While older managers remain, no user can be
-//! marked as disposable, so none of this has an effect.
+//! The stamps of disposable stacks; see [`model::stack::disposable`].
 
 use super::Run;
 use crate::{Changed, Event};

@@ -2,9 +2,10 @@
 
 use super::Run;
 use crate::guard::ensure;
+use crate::since;
 use model::volume::copies::VolumeCopy;
 use model::volume::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress, Spare, Undone};
-use model::{Claim, ClaimState, Feature, Intent, MoveId, NodeId, Refusal};
+use model::{Claim, ClaimState, Intent, MoveId, NodeId, Refusal};
 
 /// The most failed moves of one volume whose receivers are still told to delete their copies. A receiver that is away
 /// during more failures than this keeps its copy.
@@ -205,8 +206,8 @@ impl Run<'_> {
         let former = VolumeCopy::of(claim);
         let is_handed_over = taken != Taken::Some
             && claim.standby_on(node).is_some()
-            && Feature::LastRounds.is_in(self.format);
-        let is_spare = taken == Taken::Acknowledged && Feature::SpareCopies.is_in(self.format);
+            && self.format >= since::LAST_ROUNDS;
+        let is_spare = taken == Taken::Acknowledged && self.format >= since::SPARE_COPIES;
         let of = model::Mark::from(id.as_str());
         for copy in &mut claim.retired {
             let earlier = copy
@@ -227,12 +228,12 @@ impl Run<'_> {
             }),
             ..leftover(claim, id, &claim.node, from)
         });
-        if Feature::BackupHistories.is_in(self.format) {
+        if self.format >= since::ORIGINS {
             claim.origin = claim.next_origin();
         }
         (claim.node, claim.host) = (node.clone(), host.into());
         (claim.mark, claim.state) = (id.as_str().into(), ClaimState::Marked);
-        if Feature::Copies.is_in(self.format) {
+        if self.format >= since::COPIES {
             claim.follows = former.marks().cloned().collect();
             self.complete_chain(claim);
         }

@@ -3,6 +3,7 @@
 use super::Run;
 use crate::Holder;
 use crate::guard::{ensure, exists, version};
+use crate::since;
 use model::canary::Canary;
 use model::change::{Change, Refusal};
 use model::dependency::Hold;
@@ -12,7 +13,7 @@ use model::schedule::ScheduleStatus;
 use model::service::{
     JobStatus, MAX_REVISIONS, Revision, RevisionCause, ServiceSpec, UpdateState, UpdateStatus,
 };
-use model::{Feature, Service, ServiceId};
+use model::{Service, ServiceId};
 use std::sync::Arc;
 
 impl Run<'_> {
@@ -192,7 +193,7 @@ impl Run<'_> {
                 let mut previous = current.back_to(serving);
                 // Routes that never were in force may name ports on which the serving tasks do not listen.
                 if previous.routes != serving.routes {
-                    previous = match Feature::Readiness.is_in(self.format) {
+                    previous = match self.format >= since::READINESS {
                         // A restriction that was added meanwhile outlasts the rollback.
                         true => previous.with_routes_or_those_of(
                             model::route::while_waiting(&current.routes, &serving.routes),
@@ -201,8 +202,8 @@ impl Run<'_> {
                         false => previous.with_routes_of(serving),
                     };
                 }
-                // The held credentials may be for another registry. Older managers keep them, and all must agree.
-                if Feature::Users.is_in(self.format) {
+                // The held credentials may be for another registry.
+                if self.format >= since::OWN_CREDENTIALS {
                     previous.registry_auth.clone_from(&serving.registry_auth);
                 }
                 if skips_canary && cause != RevisionCause::Update {

@@ -3,6 +3,7 @@
 use super::Run;
 use crate::Holder;
 use crate::guard::ensure;
+use crate::since;
 use model::change::{Change, NewTask, Refusal};
 use model::task::GenericResource;
 use model::{
@@ -143,7 +144,7 @@ impl Run<'_> {
         new: &NewTask,
         spec: &ServiceSpec,
     ) -> Arc<Labels> {
-        if !Feature::AsUnderCompose.is_in(self.format) {
+        if !self.format >= since::HOST_NAMES {
             return labels;
         }
         let of_service = self.tables.indexes.services.get(&new.service);
@@ -167,7 +168,7 @@ impl Run<'_> {
             None => {
                 // A node checks a task by the routes in these labels, so a stable task must not get those of a waiting spec.
                 let own = service.spec_for_tasks(spec_version).filter(|own| {
-                    own.routes != service.spec.routes && Feature::Readiness.is_in(self.format)
+                    own.routes != service.spec.routes && self.format >= since::READINESS
                 });
                 let labels = match own {
                     Some(own) => service.spec.with_routes_of(own).labels.to_map(),
@@ -240,7 +241,7 @@ impl Run<'_> {
             // The node may have merged the reports of a quick start.
             let starting = (task.status.state == TaskState::Starting).then_some(&task.status);
             let time = starting.map(|it| self.at.since(it.applied_at));
-            let is_stored = model::Feature::StartTimes.is_in(self.format);
+            let is_stored = self.format >= since::START_TIMES;
             task.start_time = is_stored.then(|| time.unwrap_or_default());
         }
         task.status = TaskStatus {

@@ -7,6 +7,7 @@
 use super::Run;
 use crate::guard::ensure;
 use crate::object::Stored;
+use crate::since;
 use model::volume::backup::{
     self as volume_backup, ClaimBackups, Destination, Failure, Phase, Policy, Progress, RunError,
     Saved, VolumeBackupChange,
@@ -126,7 +127,7 @@ impl Run<'_> {
         cluster.backups.predates_destination |= (cluster.backups.last_good.is_some()
             || is_restored)
             && old.as_ref() != new
-            && model::Feature::FormerDestinations.is_in(self.format);
+            && self.format >= since::FORMER_DESTINATIONS;
         if new.is_none() && cluster.backups.use_destination() {
             let backups = &mut cluster.backups;
             (backups.schedule, backups.due, backups.last_run) = Default::default();
@@ -187,7 +188,7 @@ impl Run<'_> {
         for volume in volumes {
             let claim = self.known_claim(volume)?;
             ensure(claim.node == node, "the volumes of a backup need one node")?;
-            // Only the leader waits for a failover. Managers of 0.4.0 apply this entry during one, and all must agree.
+            // Only the leader waits for a failover. A log of 0.4.0 may have this entry during one.
             let is_tolerated = claim.failing_over().is_some() && claim.backup_run().is_none();
             ensure(
                 claim.allows(Intent::Backup) || is_tolerated,
@@ -323,7 +324,7 @@ impl Run<'_> {
         let old = claim.backups.clone();
         let backups = claim.backups.get_or_insert_default();
         write(backups);
-        if model::Feature::BackupGuards.is_in(self.format) {
+        if self.format >= since::SCHEDULED_CHECKS {
             backups.schedule_checks(self.at);
         }
         if claim.backups != old {

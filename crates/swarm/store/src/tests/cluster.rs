@@ -1,6 +1,7 @@
 //! The cluster's backups, its recovery after a restore, its trust and its audit log.
 
 use super::networks::network;
+use crate::since;
 use crate::testing::*;
 use crate::{MAX_REQUESTS, Store};
 use model::audit::AuditRecord;
@@ -35,7 +36,7 @@ fn set_trust(serial: u64, secrets: Option<Box<JoinSecrets>>) -> [Change; 1] {
 
 #[test]
 fn a_backup_counts_once_and_only_if_it_wrote_a_file() {
-    let mut f = Fixture::new().in_cluster(Feature::OutdatedBackups.format(), false);
+    let mut f = Fixture::new().in_cluster(since::OUTDATED_BACKUPS, false);
     let ran = |due, file: &str| {
         BackupChange::Ran(Run {
             due,
@@ -71,7 +72,7 @@ fn a_backup_counts_once_and_only_if_it_wrote_a_file() {
 
 #[test]
 fn a_new_root_outdates_the_backups_that_exist() {
-    let format = Feature::OutdatedBackups.format();
+    let format = since::OUTDATED_BACKUPS;
     for (format, is_restored, is_saved, is_outdated) in [
         (format, false, false, false),
         (format, true, false, true),
@@ -89,12 +90,12 @@ fn a_new_root_outdates_the_backups_that_exist() {
 
 #[test]
 fn a_feature_is_available_from_its_format_on() {
-    let format = Feature::Copies.format();
+    let format = Feature::Queues.format();
     let has = |format| {
         Fixture::new()
             .in_cluster(format, false)
             .store
-            .has(Feature::Copies)
+            .has(Feature::Queues)
     };
     assert!(has(format) && !has(format - 1));
 }

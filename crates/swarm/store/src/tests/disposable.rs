@@ -8,7 +8,7 @@ use model::stack::{StackChange, StackStep};
 use model::user::{Fingerprint, User, UserCertificate, Users};
 use model::volume::copies::Copies;
 use model::volume::named::{NamedVolume, NamedVolumes};
-use model::{Change, Feature, ServiceSpec};
+use model::{Change, ServiceSpec};
 use std::sync::Arc;
 
 /// A list of stamps is thinned out once it is longer than this.
@@ -16,7 +16,7 @@ const KEPT: usize = 200;
 
 /// The user `ci` creates disposable stacks with the names `pr-*`.
 fn fixture() -> Fixture {
-    let mut f = Fixture::new().in_cluster(Feature::DisposableStacks.format(), false);
+    let mut f = Fixture::new().in_cluster(model::feature::Release::OLDEST_IN_SWARM.format(), false);
     mark(&mut f, "pr-*");
     f
 }

@@ -1,10 +1,11 @@
 //! The host name that a task passes to the next.
 
+use crate::since;
 use crate::testing::{Fixture, set_desired, spec, status};
 use model::service::{Mode, RevisionCause};
 use model::stack::host_name;
 use model::task::ContainerStatus;
-use model::{Change, DesiredState, Feature, TaskState, TaskStatus};
+use model::{Change, DesiredState, TaskState, TaskStatus};
 use std::sync::Arc;
 
 /// A protected service whose task `a` runs as 0.6.0 has started it.
@@ -41,7 +42,7 @@ fn start(fixture: &mut Fixture, id: &str, slot: u64) -> Option<String> {
 
 #[test]
 fn an_only_replica_passes_its_name_on_unless_the_service_has_one() {
-    let mut fixture = running(Feature::AsUnderCompose.format());
+    let mut fixture = running(since::HOST_NAMES);
     let first = Some("a".repeat(12));
     assert_eq!(start(&mut fixture, "b", 1), first);
     fixture.update(RevisionCause::Update, |it| {
@@ -61,7 +62,7 @@ fn an_only_replica_passes_its_name_on_unless_the_service_has_one() {
 }
 
 #[test]
-fn no_name_is_passed_on_while_an_older_manager_applies_the_same_log() {
-    let mut fixture = running(Feature::AsUnderCompose.format() - 1);
+fn the_entries_of_an_earlier_release_pass_no_name_on() {
+    let mut fixture = running(since::HOST_NAMES - 1);
     assert_eq!(start(&mut fixture, "b", 1), None);
 }

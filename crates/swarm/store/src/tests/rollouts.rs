@@ -1,5 +1,6 @@
 //! Services that wait: for their dependencies, for the promotion of canaries, or for their schedule.
 
+use crate::since;
 use crate::testing::*;
 use model::dependency::{Condition, Dependency};
 use model::schedule::{JobRun, JobSchedule, RunState, ScheduleStatus};
@@ -80,7 +81,7 @@ fn a_held_spec_is_released_once_and_leaves_no_revision_if_it_never_ran() {
 #[test]
 fn a_superseded_hold_keeps_the_credentials_of_the_spec_that_runs() {
     let auth = |text: &str| Some(model::service::RegistryAuth(text.into()));
-    let format = model::Feature::Users.format();
+    let format = since::OWN_CREDENTIALS;
     for (format, kept) in [(format, "running"), (format - 1, "held")] {
         let mut f = Fixture::new().in_cluster(format, false);
         f.update(Update, |s| s.registry_auth = auth("running"));

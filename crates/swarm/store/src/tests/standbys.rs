@@ -1,10 +1,11 @@
 //! Stale decisions about standbys and failovers.
 
 use super::volumes::{self, claimed, data};
+use crate::since;
 use crate::testing::{Fixture, node};
 use model::volume::moves::{Leftover, MoveChange, Spare};
 use model::volume::standby::{InStep, Member, StandbyChange, Standbys};
-use model::{Change, Claim, ClaimState, Feature, Timestamp};
+use model::{Change, Claim, ClaimState, Timestamp};
 use std::time::Duration;
 
 fn member() -> Member {
@@ -71,7 +72,7 @@ fn a_decision_about_another_standby_failover_or_claim_is_refused() {
 
 /// `data` has the old copies `own` and `foreign`. Only the first is spare for its present mark. Its standby is `copy`.
 fn with_old_copies(each_write: bool, is_listed: bool) -> Fixture {
-    let mut f = Fixture::new().in_cluster(Feature::SpareCopies.format(), false);
+    let mut f = Fixture::new().in_cluster(since::SPARE_COPIES, false);
     let (volume, mark) = ("data".into(), "m".into());
     let mut claim = Claim::with_mark(volume, mark, "web", &node("n1"), ClaimState::Marked);
     let old_copy = |(id, of): (&str, &str)| Leftover {

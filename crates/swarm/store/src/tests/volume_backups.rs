@@ -1,6 +1,7 @@
 //! Backups of volumes.
 
 use super::volumes::{self, claim, claimed, data, give_up};
+use crate::since;
 use crate::testing::*;
 use model::backup::S3Access;
 use model::volume::backup::VolumeBackupChange::{self as Step, Cancel, RemoveDestination, Request};
@@ -94,7 +95,7 @@ fn assert_failed(f: &mut Fixture, why: &str) {
 
 #[test]
 fn a_volume_that_is_created_again_does_not_inherit_the_backups_of_one_that_was_given_up() {
-    let format = model::Feature::BackupChecks.format();
+    let format = since::UNRELATED_MARKS;
     for (format, state, expected) in [
         (format, ClaimState::New, &["n"][..]),
         (format, ClaimState::Adopted, &["n", "m"]),

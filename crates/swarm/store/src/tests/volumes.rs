@@ -1,13 +1,13 @@
 //! Claims of volumes, their moves, and the copies that nodes report.
 
+use crate::since;
 use crate::testing::*;
 use model::backup::RecoveryChange;
 use model::container::{Mount, MountKind};
 use model::volume::copies::{Copies, VolumeCopy};
 use model::volume::moves::{MoveChange, Pass, Phase, Progress, Undone};
 use model::{
-    Availability, Change, Claim, ClaimState, ClusterSpec, DesiredState, Feature, NodeState,
-    TaskState,
+    Availability, Change, Claim, ClaimState, ClusterSpec, DesiredState, NodeState, TaskState,
 };
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ fn fixture(format: u32, is_restored: bool) -> Fixture {
 
 /// `data` is claimed on `n1`, with the mark `m`.
 pub(super) fn claimed() -> Fixture {
-    let mut f = fixture(Feature::Copies.format(), false);
+    let mut f = fixture(since::COPIES, false);
     f.must_apply([claim("data", "n1", "m", ClaimState::Marked)]);
     f
 }
@@ -126,7 +126,7 @@ fn copies(f: &Fixture, volume: &str) -> Vec<VolumeCopy> {
 
 #[test]
 fn a_volume_has_one_claim_which_only_its_own_task_marks() {
-    let mut f = fixture(Feature::Copies.format(), false);
+    let mut f = fixture(since::COPIES, false);
     let mark = |task: &str| {
         [Change::MarkClaim {
             volume: "data".into(),
@@ -283,7 +283,7 @@ fn before_the_switch(mut f: Fixture) -> Fixture {
 
 #[test]
 fn a_writer_that_a_restored_swarm_adopts_during_the_last_pass_prevents_the_switch() {
-    let mut f = fixture(Feature::Copies.format(), true);
+    let mut f = fixture(since::COPIES, true);
     f.must_apply([claim("data", "n1", "m", ClaimState::Marked)]);
     f.running("t", "n1");
     let unknown = model::Task {
@@ -302,7 +302,7 @@ fn a_writer_that_a_restored_swarm_adopts_during_the_last_pass_prevents_the_switc
 #[test]
 fn a_move_to_a_node_without_a_standby_leaves_the_old_copy_to_the_operator() {
     let mut f = before_the_switch(claimed());
-    let format = Feature::LastRounds.format();
+    let format = since::LAST_ROUNDS;
     f.must_apply([Change::RaiseFormat { format }]);
     f.must_apply(enter(Phase::Starting));
     assert!(!data(&f).retired[0].is_handed_over);
@@ -358,7 +358,7 @@ fn only_a_first_report_puts_a_volume_in_doubt() {
         (true, true, "n1", "o", false, true),
         (true, true, "n2", "m", false, true),
     ] {
-        let mut f = fixture(Feature::Copies.format(), is_restored);
+        let mut f = fixture(since::COPIES, is_restored);
         f.must_apply([claim("data", "n1", "m", ClaimState::Marked)]);
         if !is_first {
             f.must_apply(report(node, &[]));
@@ -389,7 +389,7 @@ fn a_later_report_casts_no_doubt_unless_it_is_of_a_late_round() {
         (false, Some(older), of_claim),
         (false, Some(copy("data", "l", &[], false)), retired),
     ] {
-        let mut f = fixture(Feature::LateRounds.format(), is_restored);
+        let mut f = fixture(since::LATE_ROUNDS, is_restored);
         f.must_apply([claim("data", "n1", "m", ClaimState::Marked)]);
         let settled = |copy| VolumeCopy {
             is_settled: true,
@@ -403,7 +403,7 @@ fn a_later_report_casts_no_doubt_unless_it_is_of_a_late_round() {
 
 #[test]
 fn a_doubt_is_about_unsettled_copies_and_ends_when_claims_are_turned_off() {
-    let mut f = fixture(Feature::Copies.format(), false);
+    let mut f = fixture(since::COPIES, false);
     f.must_apply(report("n2", &[copy("data", "o", &[], false)]));
     let doubt = f.store.doubt("data");
     f.must_apply(report("n1", &[copy("data", "p", &[], true)]));
@@ -416,7 +416,7 @@ fn a_doubt_is_about_unsettled_copies_and_ends_when_claims_are_turned_off() {
 
 #[test]
 fn a_report_casts_no_doubt_while_claims_are_off() {
-    let mut f = fixture(Feature::Copies.format(), true);
+    let mut f = fixture(since::COPIES, true);
     f.must_apply(turn_off(&f));
     f.must_apply(report("n2", &[copy("data", "o", &[], false)]));
     let copies = f.store.copies_of("data");
@@ -425,7 +425,7 @@ fn a_report_casts_no_doubt_while_claims_are_off() {
 
 #[test]
 fn a_volume_in_doubt_is_not_used_until_its_copies_are_settled() {
-    let mut f = fixture(Feature::Copies.format(), true);
+    let mut f = fixture(since::COPIES, true);
     let other = copy("other", "x", &[], false);
     f.must_apply(report(
         "n2",
@@ -479,13 +479,9 @@ fn a_report_shortens_no_known_chain_and_stays_reported() {
 fn a_claim_that_was_given_up_is_remembered_as_a_copy_that_the_next_claim_follows() {
     // The node last reported the copy `old`, which only a marked claim is known to have replaced.
     for (format, state, marks) in [
-        (
-            Feature::Copies.format(),
-            ClaimState::Marked,
-            &["m", "old"][..],
-        ),
-        (Feature::Copies.format(), ClaimState::Adopted, &["old"]),
-        (Feature::Copies.format() - 1, ClaimState::Marked, &["old"]),
+        (since::COPIES, ClaimState::Marked, &["m", "old"][..]),
+        (since::COPIES, ClaimState::Adopted, &["old"]),
+        (since::COPIES - 1, ClaimState::Marked, &["old"]),
     ] {
         let mut f = fixture(format, false);
         f.must_apply(report(
@@ -506,7 +502,7 @@ fn a_claim_that_was_given_up_is_remembered_as_a_copy_that_the_next_claim_follows
 #[test]
 fn a_claim_neither_succeeds_nor_replaces_a_copy_that_may_be_newer() {
     for name in ["data", "data.retired"] {
-        let mut f = fixture(Feature::Copies.format(), true);
+        let mut f = fixture(since::COPIES, true);
         let reported = [copy(name, "o", &[], false)];
         f.must_apply(report("n1", &reported));
         f.must_apply([claim(name, "n1", "m", ClaimState::Marked)]);
@@ -518,7 +514,7 @@ fn a_claim_neither_succeeds_nor_replaces_a_copy_that_may_be_newer() {
 
 #[test]
 fn a_standby_copy_takes_no_room_in_a_chain_once_all_managers_know_that() {
-    let format = Feature::NamedVolumes.format();
+    let format = since::STANDBY_SOURCES;
     for (format, marks) in [(format, &["a"][..]), (format - 1, &["a", "a.standby"])] {
         let mut f = fixture(format, false);
         f.must_apply(report("n1", &[copy("data", "a", &[], true)]));

@@ -1,32 +1,42 @@
-//! The features of a node. Releases up to 0.3.0 have four flags for them; later features are in one field.
+//! The features of a node. The low 16 bits of their word are sent and stored as four flags.
 
 use crate::pb::objects as pb;
-use model::feature::Release;
-use model::{Feature, Features};
+use model::Features;
 
-/// The last release whose features have flags.
-const LAST_WITH_FLAGS: Release = Release::V0_3;
+/// The bits that `has_networks`, `has_monitor_socket`, `confines_volumes` and `has_claims` stand for.
+const FLAGS: [u64; 4] = [0x000f, 0x0180, 0x0200, 0xfc70];
+const FLAGGED: u64 = 0xffff;
 
 /// A description that has only the fields for the features.
 pub(super) fn write_features(features: Features) -> pb::NodeDescription {
+    let word = features.to_word();
+    let [
+        has_networks,
+        has_monitor_socket,
+        confines_volumes,
+        has_claims,
+    ] = FLAGS.map(|bits| word & bits != 0);
     pb::NodeDescription {
-        has_networks: features.has(Feature::Networks),
-        has_monitor_socket: features.has(Feature::MonitorSocket),
-        confines_volumes: features.has(Feature::ConfinedVolumes),
-        has_claims: features.has(Feature::Claims),
-        features: features.to_word() & !LAST_WITH_FLAGS.features().to_word(),
+        has_networks,
+        has_monitor_socket,
+        confines_volumes,
+        has_claims,
+        features: word & !FLAGGED,
         ..pb::NodeDescription::default()
     }
 }
 
 pub(super) fn read_features(description: &pb::NodeDescription) -> Features {
-    let with_flags = LAST_WITH_FLAGS.features();
-    let is_set = |feature: &Feature| match feature {
-        _ if feature.since() == Release::V0_2 => description.has_networks,
-        Feature::MonitorSocket | Feature::SwapLimits => description.has_monitor_socket,
-        Feature::ConfinedVolumes => description.confines_volumes,
-        _ => description.has_claims,
-    };
-    let flagged: Features = with_flags.iter().filter(is_set).collect();
-    Features::from_word(description.features & !with_flags.to_word()).and(flagged)
+    let flags = [
+        description.has_networks,
+        description.has_monitor_socket,
+        description.confines_volumes,
+        description.has_claims,
+    ];
+    let set = FLAGS.into_iter().zip(flags).filter(|(_, is_set)| *is_set);
+    Features::from_word(
+        set.fold(description.features & !FLAGGED, |word, (bits, _)| {
+            word | bits
+        }),
+    )
 }

@@ -12,9 +12,8 @@
 use crate::pb::control::user_write::Action;
 use crate::pb::control::write_request::Write as Request;
 use crate::pb::log as pb;
+use model::Proposal;
 use model::control::Write;
-use model::feature::NeededBy;
-use model::{Feature, Proposal};
 use prost::Message as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
@@ -66,29 +65,11 @@ pub fn news(proposal: &Proposal, format: u32) -> Option<News> {
         .flatten()
 }
 
-/// As [`news`], for a client's request to a leader that is limited to `format`.
+/// As [`news`], for the spec in a client's request to a leader that is limited to `format`.
 pub fn news_of_write(write: &Write, format: u32) -> Option<News> {
     if format >= NEWEST {
         return None;
     }
-    let lacking = |feature: Feature| {
-        (!feature.is_in(format)).then(|| News {
-            what: feature.name().into(),
-            is_vital: true,
-        })
-    };
-    let used = match write {
-        Write::CreateService(spec) | Write::UpdateService { spec, .. } => spec.features(),
-        _ => model::Features::default(),
-    };
-    let of_kind = write.describe().feature.and_then(lacking);
-    of_kind
-        .or_else(|| news_of_spec(write, format))
-        .or_else(|| used.needed_by(NeededBy::Managers).find_map(lacking))
-}
-
-/// The fields of the write's spec that `format` lacks.
-fn news_of_spec(write: &Write, format: u32) -> Option<News> {
     let (message, bytes) = match crate::control::write_write(write) {
         Request::CreateService(spec) => (SERVICE_SPEC, spec.encode_to_vec()),
         Request::UpdateService(it) => (SERVICE_SPEC, it.spec?.encode_to_vec()),

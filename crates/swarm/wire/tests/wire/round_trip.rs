@@ -313,7 +313,10 @@ fn fields_missing_from_an_older_format_are_named() {
         meta: model::Meta::default(),
         spec: model::NodeSpec::default(),
         role: model::Role::Worker,
-        description: Some(model::NodeDescription::default()),
+        description: Some(model::NodeDescription {
+            features: model::feature::Release::V0_1.features(),
+            ..Default::default()
+        }),
         status: model::node::NodeStatus::default(),
         manager: None,
     };
@@ -337,41 +340,6 @@ fn fields_missing_from_an_older_format_are_named() {
 }
 
 #[test]
-fn canaries_are_refused_by_name_while_older_managers_remain() {
-    let named = |write: Write| formats::news_of_write(&write, 3).map(|news| news.what);
-    let spec = model::ServiceSpec {
-        update_canary: 1,
-        ..Default::default()
-    };
-    assert_eq!(
-        named(Write::CreateService(spec.into())).unwrap(),
-        "\"update canary\" in a ServiceSpec"
-    );
-    let (id, version) = ("s".into(), 1);
-    let promote = Write::PromoteService { id, version };
-    assert_eq!(named(promote).unwrap(), "canaries");
-}
-
-#[test]
-fn older_managers_count_devices_but_do_not_know_their_names() {
-    use model::task::{GenericResource, GenericValue};
-    let news = |value| {
-        let (mut spec, kind) = (model::ServiceSpec::default(), "a.test/gpu".into());
-        let resources = Arc::make_mut(&mut spec.task)
-            .resources
-            .get_or_insert_default();
-        resources.generic.push(GenericResource { kind, value });
-        formats::news_of_write(&Write::CreateService(spec.into()), 3).map(|news| news.what)
-    };
-    assert_eq!(news(GenericValue::Discrete(1)), None);
-    let named = news(GenericValue::Named("all".into()));
-    assert_eq!(
-        named.unwrap(),
-        "\"devices by name\" in a ResourceRequirements"
-    );
-}
-
-#[test]
 fn fields_that_an_older_leader_would_skip_are_named() {
     let named = |write: &Write| {
         assert_eq!(formats::news_of_write(write, formats::NEWEST), None);
@@ -389,21 +357,4 @@ fn fields_that_an_older_leader_would_skip_are_named() {
         named(&update).unwrap(),
         "\"drain period\" in a ContainerSpec"
     );
-    assert_eq!(
-        named(&Write::RemoveNetwork("n".into())).unwrap(),
-        "networks"
-    );
-}
-
-#[test]
-fn a_leader_of_0_3_gets_no_schedule_that_it_would_misread() {
-    let is_refused = |cron: &str| {
-        let mut spec = model::ServiceSpec::default();
-        let schedule = spec.schedule.get_or_insert_default();
-        schedule.cron = cron.into();
-        schedule.settle_syntax(None);
-        formats::news_of_write(&Write::CreateService(spec.into()), 4).is_some()
-    };
-    assert!(is_refused("0 3 */1 * MON") && is_refused("@every 1h"));
-    assert!(!is_refused("0 3 * * MON"));
 }

@@ -1,16 +1,10 @@
-//! The messages about routes, and what older managers are refused.
+//! The messages about routes.
 
 use crate::any::routes;
-use model::actor::{Grant, UserRole};
-use model::control::Write;
-use model::route::{Route, UNHEALTHY_LABEL, UNREADY};
-use model::routing::{RouterStatus, RoutingItem, RoutingUpdate, RoutingWrite, ServedCertificate};
-use model::user::{UserAction, UserWrite};
-use model::{ClusterSpec, ServiceSpec};
+use model::routing::{RouterStatus, RoutingItem, RoutingUpdate, ServedCertificate};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use prost::Message;
-use wire::log::formats;
 use wire::pb::routing as pb;
 use wire::routing::{Parts, decode_counters, decode_update, encode_counters, encode_update, split};
 
@@ -75,43 +69,4 @@ fn unknown_kinds_are_skipped_and_a_status_is_bounded() {
         ..Default::default()
     };
     assert_eq!(RouterStatus::try_from(long).unwrap().refused.len(), 1024);
-}
-
-#[test]
-fn a_leader_of_0_3_gets_nothing_about_routes() {
-    let writes = |is_used: bool| {
-        let (mut routed, mut unready) = (ServiceSpec::default(), ServiceSpec::default());
-        let (mut cluster, mut grant) = (ClusterSpec::default(), Grant::of(UserRole::Deployer));
-        if is_used {
-            routed.routes.push(Route::default());
-            unready
-                .labels
-                .insert(UNHEALTHY_LABEL.into(), UNREADY.into());
-            cluster.routing.acme_email = "ann@example.com".into();
-            grant.hosts.insert("example.com".into());
-        }
-        [
-            Write::CreateService(routed.into()),
-            Write::CreateService(unready.into()),
-            Write::UpdateCluster {
-                version: 1,
-                spec: cluster,
-                rotate_worker_token: false,
-                rotate_manager_token: false,
-            },
-            Write::User(Box::new(UserWrite {
-                name: "ann".into(),
-                action: UserAction::Update { version: 1, grant },
-                confirmed: Vec::new(),
-            })),
-        ]
-    };
-    for write in writes(false) {
-        assert_eq!(formats::news_of_write(&write, 4), None, "{write:?}");
-    }
-    let resume = Write::Routing(RoutingWrite::Resume.into());
-    for write in writes(true).into_iter().chain([resume]) {
-        assert!(formats::news_of_write(&write, 4).is_some(), "{write:?}");
-        assert_eq!(formats::news_of_write(&write, 5), None);
-    }
 }

@@ -101,13 +101,6 @@ impl Policy {
             .filter(|percent| *percent > 0)
             .unwrap_or(DEFAULT_PERCENT)
     }
-
-    /// Whether it needs [`crate::Feature::BackupGuards`].
-    pub fn has_guards(&self) -> bool {
-        self.check != CheckPolicy::default()
-            || !self.retention.within.is_zero()
-            || self.retention.max_shrink > 0
-    }
 }
 
 impl ClaimBackups {

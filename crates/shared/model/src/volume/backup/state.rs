@@ -185,7 +185,7 @@ impl ClaimBackups {
     }
 
     /// The retention in force: after a failed check, all backups stay. The repository records the failure too, but
-    /// that is not enough, because a check may lack the right to write there, and nodes of 0.4.0 ignore the record.
+    /// that is not enough, because a check may lack the right to write there.
     pub fn retention(&self) -> super::Retention {
         match self.has_failed_check() {
             true => self.policy.retention.unlimited(),

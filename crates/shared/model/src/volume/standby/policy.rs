@@ -135,11 +135,6 @@ impl Policy {
         })
     }
 
-    /// Whether it has an option that 0.5.0 lacks. Such a node would ignore the whole label.
-    pub fn has_failover_options(&self) -> bool {
-        self.accepts_loss || !self.failover_after.is_zero()
-    }
-
     /// Whether an automatic failover may use a copy that lacks commits, which only the end of a lease makes safe.
     pub fn allows_older_copies(&self) -> bool {
         self.is_automatic && (!self.is_sync || self.accepts_loss)
@@ -214,7 +209,8 @@ mod tests {
         ] {
             assert_eq!(one.and(other).allows_older_copies(), allows);
         }
-        assert!(!rounds.and(rounds).has_failover_options());
+        let both = rounds.and(rounds);
+        assert!(!both.accepts_loss && both.failover_after.is_zero());
     }
 
     #[test]

@@ -44,40 +44,33 @@ fn the_swarm_s_certificate_stands_in_unless_a_wildcard_covers_the_name() {
 }
 
 #[test]
-fn routers_know_the_token_of_an_open_order_once_the_log_has_it() {
-    for format in [model::Feature::Routes, model::Feature::OrderDetails].map(|it| it.format()) {
-        let mut w = shop();
-        w.edit(|it| it.format = format);
-        w.commit(begun(
-            SiteCertificate {
-                host: SHOP.into(),
-                ..Default::default()
-            },
-            PRIVATE.into(),
-            Default::default(),
-            w.now,
-        ));
-        let attempt = Attempt {
+fn routers_know_the_token_of_an_open_order() {
+    let mut w = shop();
+    w.commit(begun(
+        SiteCertificate {
             host: SHOP.into(),
-            order: w.site(SHOP).order.unwrap(),
-            account: AcmeAccount::default(),
-            roots_pem: String::new(),
-            uses_dns: false,
-            is_requested: false,
-            replaces: None,
-        };
-        assert!(open_tokens(&w.store).is_empty());
-        w.commit(
-            attempt
-                .placed(&w.store, "url".into(), "token".into())
-                .unwrap(),
-        );
-        let is_known = w.store.has(model::Feature::OrderDetails);
-        assert_eq!(
-            open_tokens(&w.store),
-            Vec::from_iter(is_known.then_some("token"))
-        );
-    }
+            ..Default::default()
+        },
+        PRIVATE.into(),
+        Default::default(),
+        w.now,
+    ));
+    let attempt = Attempt {
+        host: SHOP.into(),
+        order: w.site(SHOP).order.unwrap(),
+        account: AcmeAccount::default(),
+        roots_pem: String::new(),
+        uses_dns: false,
+        is_requested: false,
+        replaces: None,
+    };
+    assert!(open_tokens(&w.store).is_empty());
+    w.commit(
+        attempt
+            .placed(&w.store, "url".into(), "token".into())
+            .unwrap(),
+    );
+    assert_eq!(open_tokens(&w.store), ["token"]);
 }
 
 #[test]
@@ -108,13 +101,15 @@ fn each_server_has_limits_of_its_own() {
 #[test]
 fn a_history_without_directories_counts_for_the_server_of_the_certificate() {
     let mut w = shop();
-    w.edit(|it| it.format = model::Feature::Routes.format());
     w.run(MOMENT);
     use_up(&mut w);
-    use_server(&mut w, PRIVATE);
-    let site = w.site(SHOP);
-    assert_eq!((site.history.len(), site.history_directories.len()), (1, 0));
-    assert_eq!(site.issued.unwrap().directory, PRIVATE);
+    let mut site = w.site(SHOP);
+    let counted =
+        |site: &SiteCertificate| Vec::from_iter(site.counted().map(|(at, by)| (at, by.to_owned())));
+    let recorded = counted(&site);
+    site.history_directories.clear();
+    assert!(!recorded.is_empty());
+    assert_eq!(counted(&site), recorded);
 }
 
 #[test]

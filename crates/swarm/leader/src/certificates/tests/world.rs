@@ -7,7 +7,7 @@ use model::route::Route;
 use model::routing::RoutingChange;
 use model::site_certificate::{Issued, PrivateKey};
 use model::snapshot::Snapshot;
-use model::{Change, Feature, Proposal, ServiceSpec};
+use model::{Change, Proposal, ServiceSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,7 +92,7 @@ impl World {
         cluster.spec.routing.acme_email = email.into();
         let store = Store::restore(Snapshot {
             cluster: Some(Arc::new(cluster)),
-            format: Feature::OrderDetails.format(),
+            format: model::feature::Release::OLDEST_IN_SWARM.format(),
             ..Snapshot::default()
         });
         let mut world = World {

@@ -9,9 +9,7 @@ mod undo;
 pub(super) use restore::ensure_stays_stopped;
 pub(crate) use undo::undo;
 
-use super::{
-    Planned, Rejected, RequestContext, ensure_managers_have, invalid, precondition, services,
-};
+use super::{Planned, Rejected, RequestContext, invalid, precondition, services};
 use draft::{Draft, about};
 use model::actor::STACK_LABEL;
 use model::control::{ControlError, Written};
@@ -20,7 +18,7 @@ use model::stack::{
     self, DeployedService, Stack, StackAction, StackCause, StackChange, StackDeploy, StackFailure,
     StackOutcome, StackSource, StackStep, StackWrite, TIMEOUTS,
 };
-use model::{Change, Feature, Service, validate};
+use model::{Change, Service, validate};
 use notation::mounts::MAX_RECORD_BYTES;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +36,6 @@ pub(super) fn write(context: &mut RequestContext<'_>, write: StackWrite) -> Plan
         after,
         action,
     } = write;
-    ensure_managers_have(context.view, Feature::Stacks)?;
     let none = Stack {
         name: name.clone(),
         ..Stack::default()
@@ -59,10 +56,7 @@ pub(super) fn write(context: &mut RequestContext<'_>, write: StackWrite) -> Plan
         StackAction::Restore(next) => restore::write(context, stack, *next)?,
         StackAction::Deploy(plan) => deploy(context, stack, plan)?,
         StackAction::Rollback(to) => rollback(context, stack, to, false)?,
-        StackAction::RollbackCode(to) => {
-            ensure_managers_have(context.view, Feature::CodeRollbacks)?;
-            rollback(context, stack, to, true)?
-        }
+        StackAction::RollbackCode(to) => rollback(context, stack, to, true)?,
         StackAction::Promote => promote(context, stack)?,
         StackAction::Forget => vec![change(stack, StackStep::Forget)],
     };
@@ -186,13 +180,10 @@ fn check_plan(name: &str, plan: &StackDeploy) -> Result<(), Rejected> {
 fn deploy(
     context: &mut RequestContext<'_>,
     stack: &Stack,
-    mut plan: StackDeploy,
+    plan: StackDeploy,
 ) -> Result<Vec<Change>, Rejected> {
     let name = &stack.name;
     check_plan(name, &plan)?;
-    if !context.view.has(Feature::StackRecords) {
-        plan.source.record.clear();
-    }
     if let Some(open) = stack.open().filter(|it| it.timeout.is_some()) {
         return precondition(format!(
             "revision {} of stack {name}, an atomic deploy by {}, is still {}: wait for its end, or use 'stack promote' or 'stack rollback'",
@@ -245,10 +236,7 @@ fn deploy(
         cause: StackCause::Deploy,
         restores: 0,
         timeout: plan.timeout,
-        source: match view.has(Feature::Releases) {
-            true => plan.source,
-            false => StackSource::default(),
-        },
+        source: plan.source,
     });
     Ok(draft.changes)
 }

@@ -2,12 +2,10 @@
 
 use super::change;
 use crate::requests::services::with_host_name;
-use crate::requests::{
-    Rejected, RequestContext, ensure_managers_have, in_sequence, invalid, precondition,
-};
+use crate::requests::{Rejected, RequestContext, in_sequence, invalid, precondition};
 use model::service::RevisionCause;
 use model::stack::{MAX_RESTORED_VOLUMES, RestorePhase, Stack, StackRestore, StackStep};
-use model::{Change, Feature, Mode, Service, ServiceSpec};
+use model::{Change, Mode, Service, ServiceSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::{MAX_EMPTY_SLOTS, Store};
@@ -90,7 +88,6 @@ pub(super) fn write(
     mut next: StackRestore,
 ) -> Result<Vec<Change>, Rejected> {
     let (view, name, open) = (context.view, &stack.name, stack.open_restore());
-    ensure_managers_have(view, Feature::StackRestores)?;
     if next.volumes.len() > MAX_RESTORED_VOLUMES {
         return invalid(format!(
             "a restore may have {MAX_RESTORED_VOLUMES} volumes: name fewer"

@@ -4,7 +4,7 @@ use super::draft::Draft;
 use crate::handover;
 use crate::requests::{Rejected, services};
 use model::handover::LentRoute;
-use model::{Feature, Service, ServiceId, ServiceSpec};
+use model::{Service, ServiceId, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ impl Draft<'_, '_> {
             .iter()
             .filter(|it| it.may_wait && !is_replaced(&it.id));
         let leaving = BTreeSet::from_iter(waiting.map(|it| &it.id));
-        if self.state.has(Feature::Handovers) && !leaving.is_empty() {
+        if !leaving.is_empty() {
             let refusals = self.whole(|it| it.attempt(removals, &leaving, specs, write));
             if refusals.is_empty() {
                 return refusals;
@@ -51,10 +51,8 @@ impl Draft<'_, '_> {
         specs: &[&ServiceSpec],
         write: &dyn Fn(&mut Self, usize) -> Result<(), Rejected>,
     ) -> Refusals {
-        if self.state.has(Feature::Handovers) {
-            let removed = BTreeSet::from_iter(removals.iter().map(|it| &it.id));
-            self.hand_over(&removed, specs);
-        }
+        let removed = BTreeSet::from_iter(removals.iter().map(|it| &it.id));
+        self.hand_over(&removed, specs);
         for Removal { id, .. } in removals.iter().filter(|it| !leaving.contains(&it.id)) {
             self.remove(id);
         }

@@ -5,7 +5,7 @@ use super::{judge, record};
 use crate::requests::{Rejected, RequestContext};
 use model::route::while_waiting;
 use model::stack::{RollbackStep, Stack, StackCause, StackFailure, StackOutcome, StackRevision};
-use model::{Change, Feature, ServiceSpec};
+use model::{Change, ServiceSpec};
 use std::sync::Arc;
 use store::Store;
 
@@ -153,12 +153,7 @@ pub(crate) fn undo(
     }
     draft.note(record(StackCause::Return, target.number));
     if let Some(failure) = failure(&left) {
-        // An older leader would forget the failure of an open revision.
-        let outcome = match view.has(Feature::Handovers) {
-            true => StackOutcome::Running,
-            false => StackOutcome::Failed,
-        };
-        draft.note(judge(outcome, Some(failure)));
+        draft.note(judge(StackOutcome::Running, Some(failure)));
     }
     draft.changes
 }

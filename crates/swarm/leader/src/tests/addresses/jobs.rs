@@ -37,14 +37,20 @@ fn deploys_and_rollbacks_run_it_for_the_holder_and_moves_leave_its_spec_alone() 
     for mode in [once, Mode::GlobalJob] {
         let (mut h, mut run) = (current(&["a", "b", "c"]), None);
         let own = spec("claim", mode);
+        // Managers of 0.4.0 wrote the holder into the spec.
+        h.replay_as(Release::V0_4);
         let job = h.create(own.clone());
-        // Managers of 0.4.0 write the holder into the spec.
         add(&mut h, ADDRESS, |it| it.on_move = "claim".into());
+        let holder = h.store.node(&"a".into()).map(AsRef::as_ref);
+        let task = Arc::new(address(&h).job_on(&own.task, holder));
+        let marked = ServiceSpec {
+            task,
+            ..own.clone()
+        };
+        h.update(&job, marked.clone()).unwrap();
         has_run_on(&mut h, &job, &mut run, "a");
-        let marked = ServiceSpec::clone(&h.service(&job).spec);
-        assert!(!is_users_own(&marked));
-
-        upgrade_managers(&mut h);
+        assert!(!is_users_own(&h.service(&job).spec));
+        h.raise_to_floor();
         move_to(&mut h, "b");
         has_run_on(&mut h, &job, &mut run, "b");
         let cleaned = h.service(&job).clone();

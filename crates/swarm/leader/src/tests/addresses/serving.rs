@@ -171,21 +171,6 @@ fn a_node_without_a_carrier_is_a_candidate_again_when_it_has_one() {
 }
 
 #[test]
-fn a_holder_of_0_4_is_not_checked() {
-    let (mut h, web) = site();
-    kill_daemon(&mut h, "a");
-    let description = Box::new(NodeDescription {
-        features: model::feature::Release::V0_4.features(),
-        ..description("a")
-    });
-    let id = "a".into();
-    h.write(vec![Change::SetNodeDescription { id, description }]);
-    agent(&mut h, "a").check_fails = Some(Refused);
-    update(&mut h, &web);
-    stays(&mut h);
-}
-
-#[test]
 fn a_holder_is_not_checked_while_there_are_no_routes() {
     let (mut h, web) = site();
     h.execute(Write::RemoveService(web)).unwrap();

@@ -7,8 +7,6 @@ use model::address::TaskChecks;
 fn checked() -> (Harness, ServiceId) {
     let (mut h, web) = site();
     h.leader.own = Some("a".into());
-    let format = model::Feature::ProviderChecks.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     h.advance(SECOND);
     answered(&mut h, "abc", Some(true));
     (h, web)

@@ -5,17 +5,9 @@ use model::volume::backup::{CheckOutcome, VERIFY_LABEL};
 
 const VERIFIED: [(&str, &str); 2] = [HOURLY, (VERIFY_LABEL, "true")];
 
-fn current() -> Harness {
-    let mut h = harness();
-    h.write(vec![Change::RaiseFormat {
-        format: Feature::BackupGuards.format(),
-    }]);
-    h
-}
-
 /// The first restore test of `data` has begun.
 fn checking() -> (Harness, ServiceId) {
-    let mut h = current();
+    let mut h = harness();
     let db = h.start(labeled(db(1), &VERIFIED));
     h.tell_backup("data", stored());
     assert_eq!(h.backup_phase("data"), Some(Phase::Checking));
@@ -40,20 +32,9 @@ fn prunes(h: &Harness) -> bool {
     !volumes[0].1.keeps_all()
 }
 
-fn downgrade(h: &mut Harness) {
-    let description = Box::new(NodeDescription {
-        features: model::feature::Release::V0_4.features(),
-        ..description("a")
-    });
-    h.write(vec![Change::SetNodeDescription {
-        id: "a".into(),
-        description,
-    }]);
-}
-
 #[test]
 fn a_restore_test_has_all_volumes_of_its_service_and_no_other() {
-    let mut h = current();
+    let mut h = harness();
     let db = h.start(writer("db", &["data", "log"], &[(VERIFY_LABEL, "true")]));
     h.start(writer("other", &["log", "own"], &[]));
     assert!(ask_check(&mut h).contains("no backup yet"));
@@ -154,13 +135,36 @@ fn a_restore_test_needs_a_running_task_and_a_new_node() {
     h.skip(HOUR * 24 * 9);
     h.tell_backup("data", stored());
     assert!(h.backups("data").is_checking(), "it is overdue");
-    downgrade(&mut h);
+    h.store_as_old("a");
     assert!(ask_check(&mut h).contains("upgrade"));
 }
 
 #[test]
+fn only_the_id_of_a_backup_is_recorded_as_held_until_it_is_reviewed() {
+    let held = "b".repeat(64);
+    for (shrunk_from, is_held) in [(held.as_str(), true), ("no ID", false)] {
+        let mut h = harness();
+        h.start(labeled(db(1), &[HOURLY]));
+        let saved = Some(Saved {
+            id: "a".repeat(64),
+            shrunk_from: Some(shrunk_from.into()),
+            ..Saved::default()
+        });
+        h.tell_backup("data", News::Ended { saved, error: None });
+        for (backup, expected) in [("another", is_held), (&held, false)] {
+            h.ask_backups(VolumeBackupChange::Reviewed {
+                volume: "data".into(),
+                backup: backup.into(),
+            });
+            let last = h.backups("data").last_good.unwrap();
+            assert_eq!(last.shrunk_from.is_some(), expected, "{shrunk_from}");
+        }
+    }
+}
+
+#[test]
 fn a_check_takes_its_turn_between_backups_that_are_always_due() {
-    let mut h = current();
+    let mut h = harness();
     h.start(labeled(db(1), &[(BACKUP_LABEL, "every=1m,check=3m")]));
     let backups = (1..10).find(|_| {
         h.skip(SECOND * 70);
@@ -171,44 +175,8 @@ fn a_check_takes_its_turn_between_backups_that_are_always_due() {
 }
 
 #[test]
-fn older_managers_refuse_the_new_options_and_older_nodes_prune_nothing_that_those_keep() {
-    let within = (BACKUP_LABEL, "every=1h,keep-last=1,keep-within=24h");
-    let refusal = harness()
-        .execute(Write::CreateService(labeled(db(1), &[within]).into()))
-        .unwrap_err();
-    assert!(refusal.to_string().contains("keep-within"), "{refusal}");
-    let held = "b".repeat(64);
-    for (label, shrunk_from, expected) in [
-        (within, "", false),
-        (HOURLY, held.as_str(), false),
-        (HOURLY, "no ID", true),
-    ] {
-        let mut h = current();
-        h.start(labeled(db(1), &[label]));
-        let saved = Some(Saved {
-            id: "a".repeat(64),
-            shrunk_from: (!shrunk_from.is_empty()).then(|| shrunk_from.into()),
-            ..Saved::default()
-        });
-        h.tell_backup("data", News::Ended { saved, error: None });
-        h.ask_backup("data");
-        assert!(prunes(&h));
-        downgrade(&mut h);
-        h.tell_backup("data", stored());
-        h.ask_backup("data");
-        for (backup, expected) in [("another", expected), (&held, label == HOURLY)] {
-            h.ask_backups(VolumeBackupChange::Reviewed {
-                volume: "data".into(),
-                backup: backup.into(),
-            });
-            assert_eq!(prunes(&h), expected, "{label:?} {shrunk_from}");
-        }
-    }
-}
-
-#[test]
 fn among_services_the_strictest_options_win() {
-    let mut h = current();
+    let mut h = harness();
     for (name, label) in [
         ("one", "check=never,keep-within=2h,max-shrink=90%"),
         ("two", "check=2h,check-data=30%,keep-last=1,max-shrink=60%"),
@@ -239,7 +207,7 @@ fn the_first_backup_waits_for_a_healthy_task_but_neither_for_ever_nor_against_a_
         |h| drop(h.ask_backup("data")),
     ];
     for end in ends {
-        let mut h = current();
+        let mut h = harness();
         h.agents.get_mut("a").unwrap().is_unhealthy = true;
         h.start(writer("db", &["data"], &VERIFIED));
         h.advance(SECOND * 10);

@@ -76,25 +76,16 @@ fn only_a_commit_of_its_own_run_lets_a_node_prune() {
 }
 
 #[test]
-fn a_list_of_copies_stays_open_until_the_log_can_take_all_of_it() {
+fn a_list_of_copies_is_recorded() {
     let mut h = Harness::new(&["a"]);
     let part = Part::Copies(Copies {
         named: Some(NamedVolumes::bounded(Vec::new(), &[])),
         ..Copies::default()
     });
-    let decision = take(&h, "a", &part);
-    assert!(decision.changes.is_empty() && decision.answer.is_none());
-    for (feature, expected) in [
-        (Feature::Copies, None),
-        (Feature::NamedVolumes, Some(Answer::Recorded)),
-    ] {
-        let format = feature.format();
-        h.write(vec![Change::RaiseFormat { format }]);
-        let Decision { changes, answer } = take(&h, "a", &part);
-        assert_eq!((changes.len(), answer), (1, expected));
-        h.write(changes);
-        assert!(h.store.node(&"a".into()).unwrap().copies.is_reported);
-    }
+    let Decision { changes, answer } = take(&h, "a", &part);
+    assert_eq!((changes.len(), answer), (1, Some(Answer::Recorded)));
+    h.write(changes);
+    assert!(h.store.node(&"a".into()).unwrap().copies.is_reported);
 }
 
 #[test]

@@ -10,8 +10,6 @@ use model::volume::named::{NamedVolume, NamedVolumes};
 /// The stacks `pr-*` and `blog` have deployers, and `shop` has none. Each has a volume of its name on `a`.
 fn with_stacks(labels: &[(&str, &str)]) -> Harness {
     let mut h = harness();
-    let format = Feature::BackupGuards.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     for (name, stacks) in [("previews", "pr-*"), ("blog", "blog")] {
         let grant = users::deployer(&[stacks], &[]);
         h.execute(users::create(name, grant, "ca")).unwrap();

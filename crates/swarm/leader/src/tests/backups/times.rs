@@ -1,17 +1,11 @@
 //! Clocks that were ahead, and what else makes a backup of the swarm due.
 
 use super::*;
-use model::backup::{BackupChange, Backups, Recovery, Run, S3Access, Schedule, Setup};
+use model::backup::{BackupChange, Backups, Recovery, Run, Schedule, Setup};
 use model::service::HostWait;
 use model::volume::backup::KeyBytes;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
-
-fn newest() -> Harness {
-    let (mut h, format) = (harness(), Feature::ClampedTimes.format());
-    h.write(vec![Change::RaiseFormat { format }]);
-    h
-}
 
 impl Harness {
     /// A leader whose clock is a year behind that of the last one takes over.
@@ -64,7 +58,7 @@ fn a_volume_whose_backup_is_dated_in_the_future_is_backed_up_at_once() {
 
 #[test]
 fn a_restart_delay_from_a_clock_that_was_ahead_ends() {
-    let mut h = newest();
+    let mut h = harness();
     h.skip(YEAR);
     let id = h.start(replicated("web", 1));
     let task = h.running(&id).pop_first().unwrap();
@@ -79,7 +73,7 @@ fn a_restart_delay_from_a_clock_that_was_ahead_ends() {
 
 #[test]
 fn waits_for_a_host_and_for_a_backup_count_from_the_correction() {
-    let mut h = newest();
+    let mut h = harness();
     h.skip(YEAR);
     let mut spec = writer("db", &["data"], &[HOURLY]);
     spec.host_wait = Some(HostWait::For(HOUR));
@@ -96,7 +90,7 @@ fn waits_for_a_host_and_for_a_backup_count_from_the_correction() {
 
 #[test]
 fn the_wait_of_a_restore_that_began_in_the_future_begins_again() {
-    let mut h = newest();
+    let mut h = harness();
     h.skip(YEAR);
     let mut state = h.store.snapshot();
     let own = Arc::make_mut(&mut state.nodes[0]);
@@ -140,7 +134,7 @@ fn the_swarm_is_backed_up_once_a_wall_clock_that_was_ahead_is_corrected() {
 
 #[test]
 fn another_destination_outdates_the_backup_of_the_swarm() {
-    let mut h = newest();
+    let mut h = harness();
     h.schedule_hourly(false);
     for (change, outdates) in [
         (destination("/backups", false), false),
@@ -163,27 +157,6 @@ fn another_destination_outdates_the_backup_of_the_swarm() {
     assert_eq!(h.of_swarm().active_schedule(), None, "a clone stays paused");
 }
 
-#[test]
-fn a_bucket_in_the_host_name_is_refused_while_a_node_is_older() {
-    let mut destination = Destination::default();
-    destination.location.s3 = Some(S3Access {
-        endpoint: "https://{bucket}.s3.test".into(),
-        ..S3Access::default()
-    });
-    let schedule = Box::new(Schedule {
-        s3: destination.location.s3.clone(),
-        ..Schedule::default()
-    });
-    let mut h = newest();
-    for write in [
-        Write::VolumeBackups(VolumeBackupChange::SetDestination(Box::new(destination))),
-        Write::Backup(BackupChange::SetSchedule(schedule)),
-    ] {
-        let refusal = h.execute(write).unwrap_err().to_string();
-        assert!(refusal.contains("{bucket}"), "{refusal}");
-    }
-}
-
 fn set_up() -> Write {
     Write::Backup(BackupChange::SetUp(Box::new(Setup {
         destination: Destination::default(),
@@ -201,7 +174,7 @@ fn one_setup_needs_new_managers_and_replaces_no_schedule_with_keys_of_age() {
         refusal
     };
     assert!(refusal(&mut harness()).contains("does not know 'starling backup set'"));
-    let mut h = newest();
+    let mut h = harness();
     h.schedule_hourly(false);
     assert!(refusal(&mut h).contains("schedule rm"));
     h.schedule_hourly(true);
@@ -212,7 +185,7 @@ fn one_setup_needs_new_managers_and_replaces_no_schedule_with_keys_of_age() {
 
 #[test]
 fn a_state_in_the_destination_is_due_after_a_deploy_and_ends_with_the_destination() {
-    let mut h = newest();
+    let mut h = harness();
     h.execute(set_up()).unwrap();
     let deploy = |h: &mut Harness| {
         h.advance(SECOND);

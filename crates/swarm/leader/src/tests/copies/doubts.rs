@@ -3,10 +3,10 @@
 use super::*;
 use crate::tests::claims::on;
 use crate::volumes::copies::decide;
+use model::ClaimState;
 use model::backup::RecoveryChange;
 use model::volume::copies::MAX_COPIES;
 use model::volume::moves::Leftover;
-use model::{ClaimState, Feature};
 
 /// A node's first report, which no leader has seen yet.
 fn first_report(h: &mut Harness, node: &str, is_reported: bool, list: Vec<VolumeCopy>) {
@@ -143,10 +143,9 @@ fn a_running_task_gets_no_claim_while_a_standby_has_a_later_copy() {
 fn a_standbys_later_report_casts_doubt_if_it_is_of_a_later_claim() {
     for (is_later, is_known) in [(true, true), (false, true), (true, false)] {
         let (mut h, _, own) = reported();
-        let format = Feature::LateRounds.format();
-        h.write(Vec::from_iter(
-            is_known.then_some(Change::RaiseFormat { format }),
-        ));
+        if !is_known {
+            h.replay_as(Release::V0_5);
+        }
         let mut marks = Vec::from_iter(is_later.then(|| "next".to_owned()));
         marks.push(own.mark);
         h.has("b", &[VolumeCopy::of_standby("data", "s", &marks).unwrap()]);
@@ -168,8 +167,6 @@ fn a_standbys_first_round_casts_doubt_if_a_restored_swarm_would_create_the_volum
         if is_restored {
             h.restore(h.store.snapshot());
         }
-        let format = Feature::LateRounds.format();
-        h.write(vec![Change::RaiseFormat { format }]);
         first_report(&mut h, "b", true, Vec::new());
         h.has(
             "b",
@@ -182,8 +179,6 @@ fn a_standbys_first_round_casts_doubt_if_a_restored_swarm_would_create_the_volum
 #[test]
 fn a_round_does_not_settle_the_standby_copy_that_it_replaces() {
     let mut h = unreported();
-    let format = Feature::LateRounds.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     for mark in ["first", "second"] {
         let standby = VolumeCopy::of_standby("data", "s", &[mark.into()]);
         h.has("b", &[standby.unwrap()]);
@@ -237,9 +232,9 @@ fn a_found_copy_must_have_its_mark_only_if_its_node_has_read_that_from_the_disk(
         (false, true, ClaimState::Adopted),
     ] {
         let mut h = unreported();
-        h.upgraded.extend(is_upgraded.then(|| NodeId::from("b")));
-        h.connect(&"b".into());
-        h.settle();
+        if !is_upgraded {
+            h.store_as_old("b");
+        }
         first_report(&mut h, "b", is_reported, vec![copy("x", &[])]);
         h.apply(decide(&h.store, false).concat());
         assert_eq!(h.data().state, state);
@@ -279,26 +274,19 @@ fn a_claim_from_after_a_restore_outweighs_an_unrelated_copy_while_its_task_runs(
 
 #[test]
 fn a_newer_copy_on_the_claimed_node_gets_the_claim_once_a_move_has_failed() {
-    for feature in [Feature::Copies, Feature::BackupHistories] {
-        let (mut h, id) = harness_with_db();
-        let format = feature.format();
-        h.write(vec![Change::RaiseFormat { format }]);
-        h.scale(&id, 0);
-        assert_eq!(h.ask_move("data", Some("b")), "");
-        let first = h.data().mark.to_string();
-        h.has("a", &[copy("newer", &[&first])]);
-        assert_eq!(h.data().mark.as_str(), "newer");
-        assert!(!h.store.is_frozen(&id));
-        // Older managers cannot read an origin.
-        let origin = (feature == Feature::BackupHistories).then_some(first);
-        assert_eq!(h.data().origin, origin);
-    }
+    let (mut h, id) = harness_with_db();
+    h.scale(&id, 0);
+    assert_eq!(h.ask_move("data", Some("b")), "");
+    let first = h.data().mark.to_string();
+    h.has("a", &[copy("newer", &[&first])]);
+    assert_eq!(h.data().mark.as_str(), "newer");
+    assert!(!h.store.is_frozen(&id));
+    assert_eq!(h.data().origin, Some(first));
 }
 
 #[test]
 fn a_host_that_takes_its_former_nodes_place_keeps_the_claim_as_it_was_before_it_is_ready() {
     let (mut h, id) = harness_with_db();
-    h.enable_copies();
     h.scale(&id, 0);
     h.write(vec![Change::CreateNode(Box::new(node("new")))]);
     h.has("new", &[h.claimed_copy()]);
@@ -316,7 +304,6 @@ fn a_host_that_takes_its_former_nodes_place_keeps_the_claim_as_it_was_before_it_
 fn a_claim_that_is_replaced_without_an_operator_keeps_the_copy_of_a_failed_move() {
     for takes_place in [false, true] {
         let (mut h, id) = harness_with_db();
-        h.enable_copies();
         h.scale(&id, 0);
         let (mut claim, first) = (h.data().clone(), h.claimed_copy());
         let left = Leftover {
@@ -389,10 +376,9 @@ fn a_new_claim_from_a_backup_is_given_up_only_if_its_volume_is_known_to_be_missi
     ] {
         let mut h = claimed(ClaimState::New);
         let claim = Box::new(h.data().clone());
-        h.upgraded
-            .extend((doubt != "old node").then(|| NodeId::from("a")));
-        h.connect(&"a".into());
-        h.settle();
+        if doubt == "old node" {
+            h.store_as_old("a");
+        }
         h.restore(h.store.snapshot());
         let removal = Change::RemoveClaim {
             volume: "data".into(),

@@ -44,9 +44,6 @@ impl Harness {
 /// `db` has this many replicas, and `a` has reported its volume.
 fn reported(replicas: u64) -> Harness {
     let (mut h, id) = harness_with_db();
-    let format = model::Feature::FullDisks.format();
-    let format = format.max(model::Feature::Copies.format());
-    h.write(vec![Change::RaiseFormat { format }]);
     h.source_has(Some(Vec::new()));
     h.update(&id, db(replicas)).unwrap();
     h.settle();
@@ -88,11 +85,6 @@ fn the_source_of_a_stopped_service_proves_its_volume_after_each_failure() {
 fn the_copy_is_retired_once_the_volume_is_known_to_be_lost() {
     for is_removed in [false, true] {
         let mut h = reported(0);
-        let receiver = h.store.node(&"b".into()).unwrap();
-        let (id, mut description) = (receiver.id.clone(), receiver.description.clone().unwrap());
-        description.features = model::feature::Release::CURRENT.features();
-        let description = Box::new(description);
-        h.write(vec![Change::SetNodeDescription { id, description }]);
         h.cancel_in_last_pass();
         if is_removed {
             h.cut_off("a");
@@ -113,11 +105,6 @@ fn the_copy_is_retired_once_the_volume_is_known_to_be_lost() {
 #[test]
 fn the_copy_is_retired_after_an_import_has_replaced_the_claim() {
     let mut h = reported(0);
-    let receiver = h.store.node(&"b".into()).unwrap();
-    let (id, mut description) = (receiver.id.clone(), receiver.description.clone().unwrap());
-    description.features = model::feature::Release::CURRENT.features();
-    let description = Box::new(description);
-    h.write(vec![Change::SetNodeDescription { id, description }]);
     h.cancel_in_last_pass();
     let id = h.moved("data").id;
     let import = Write::ClaimVolume {
@@ -163,7 +150,7 @@ fn a_proof_takes_no_marks_place_in_a_full_chain() {
 }
 
 #[test]
-fn a_retired_copy_or_another_volume_proves_nothing_and_an_older_receiver_gets_no_order() {
+fn a_retired_copy_or_another_volume_proves_nothing() {
     let edits: [fn(&mut VolumeCopy); 2] = [
         |copy| copy.name = "data.retired-1".into(),
         |copy| copy.mark = "other".into(),

@@ -318,7 +318,7 @@ fn a_volume_gets_no_second_writer() {
 }
 
 #[test]
-fn services_go_first_if_they_must_or_a_manager_is_older() {
+fn services_go_first_if_they_must() {
     let mut h = start_current();
     let mut proxy = publishing(app("proxy", "v1"));
     proxy.endpoint.as_mut().unwrap().ports[0].published = 80;
@@ -326,17 +326,6 @@ fn services_go_first_if_they_must_or_a_manager_is_older() {
     h.execute(deployment(&h, &[site("web", "v1")], &["proxy"], None))
         .unwrap();
     assert_eq!(images(&h), "web=v1");
-
-    let mut h = crate::tests::routing::current(&["a"]);
-    deploy(&mut h, &[site("b", "v1"), app("old", "v1")], &[]);
-    h.execute(deployment(
-        &h,
-        &[site("a", "v1"), app("b", "v1")],
-        &["old"],
-        None,
-    ))
-    .unwrap();
-    is_over(&h, "deploy running", "a=v1 b=v1");
 }
 
 #[test]

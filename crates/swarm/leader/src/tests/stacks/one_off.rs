@@ -157,17 +157,11 @@ fn data_is_opened_only_where_it_is_and_never_claimed() {
 }
 
 #[test]
-fn only_the_leader_sets_the_label_and_only_without_older_managers() {
+fn only_the_leader_sets_the_label() {
     let mut h = start();
     let marked = changed(&app("web", "v1"), |it| {
         it.container.labels.insert(ONE_OFF_LABEL.into(), "x".into());
     });
     let refusal = h.execute(Write::CreateService(marked.into())).unwrap_err();
     assert!(refusal.to_string().contains(ONE_OFF_LABEL), "{refusal}");
-    h.create(app("web", "v1"));
-    let refusal = run(&mut h, "web", false).unwrap_err().to_string();
-    assert!(
-        refusal.contains("'starling service run': upgrade"),
-        "{refusal}"
-    );
 }

@@ -22,8 +22,6 @@ fn deploy_with(h: &mut Harness, specs: &[ServiceSpec], record: &str) {
 #[test]
 fn the_record_is_that_of_what_runs() {
     let mut h = start_current();
-    let format = model::Feature::StackRecords.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     deploy(&mut h, &[app("web", "v1")], &[]);
     // A deploy that changes no service displaces no revision.
     deploy_with(&mut h, &[], "one");
@@ -41,12 +39,4 @@ fn the_record_is_that_of_what_runs() {
     assert_eq!(shop(&h).record(), "one");
     let large = recorded(&h, &[], None, &"x".repeat(300 << 10));
     refused(&mut h, large, "may have 256 KiB");
-}
-
-#[test]
-fn older_managers_get_no_record() {
-    let mut h = start();
-    deploy_with(&mut h, &[app("web", "v1")], "one");
-    deploy_with(&mut h, &[], "two");
-    assert_eq!(shop(&h).record(), "");
 }

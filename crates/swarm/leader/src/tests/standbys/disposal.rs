@@ -11,8 +11,6 @@ impl Swarm {
         let mut backup = self.h.store.snapshot();
         Arc::make_mut(&mut backup.claims[0]).restore();
         let lost = self.h.restore(backup);
-        let format = Feature::NamedVolumes.format();
-        self.h.write(vec![Change::RaiseFormat { format }]);
         (self.coordinator, self.now) = Default::default();
         for node in ["a", "b", "c"] {
             self.h.hear(&lost, node, false);

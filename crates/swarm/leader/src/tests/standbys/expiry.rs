@@ -83,9 +83,6 @@ fn of_failovers_only_one_with_sync_write_leaves_a_copy_that_expires() {
 #[test]
 fn a_forced_failover_to_a_standby_that_is_not_in_step_leaves_a_copy_that_stays() {
     let mut s = in_step::with_sync(WRITE);
-    s.h.write(vec![Change::RaiseFormat {
-        format: Feature::SpareCopies.format(),
-    }]);
     s.lose("a", 30);
     assert_eq!(s.fail_over("c", true), "");
     s.pass(5);
@@ -98,10 +95,9 @@ fn a_forced_failover_to_a_standby_that_is_not_in_step_leaves_a_copy_that_stays()
 #[test]
 fn a_copy_from_before_the_upgrade_stays() {
     let mut s = in_step::with_sync(AUTO);
+    s.h.replay_as(Release::V0_6);
     s.h.move_data_to("b");
-    s.h.write(vec![Change::RaiseFormat {
-        format: Feature::SpareCopies.format(),
-    }]);
+    s.h.raise_to_floor();
     s.pass(5);
     s.h.move_data_to("c");
     s.expire(SPARE_LIFE);

@@ -81,8 +81,9 @@ fn the_history_drops_its_oldest_entry() {
 }
 
 #[test]
-fn older_managers_get_no_history() {
+fn the_entries_of_an_earlier_release_make_no_history() {
     let mut s = in_step::with_sync(AUTO);
+    s.h.replay_as(Release::V0_6);
     s.cut("a");
     assert_eq!(
         (s.claim().node.as_str(), entries(&s.h.store).len()),

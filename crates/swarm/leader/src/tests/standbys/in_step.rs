@@ -8,13 +8,6 @@ pub(super) const SYNC: &str = "sync=commit,failover=auto";
 /// The standby is on `c`.
 pub(super) fn with_sync(label: &str) -> Swarm {
     let mut s = Swarm::with(AUTO);
-    assert!(
-        s.h.update(&s.db, labelled(db(1), SYNC)).is_err(),
-        "an older manager remains"
-    );
-    s.h.write(vec![Change::RaiseFormat {
-        format: Feature::FailoverOptions.format(),
-    }]);
     s.h.set_availability("b", model::Availability::Pause);
     s.pass(5);
     s.h.set_availability("b", model::Availability::Active);
@@ -382,19 +375,6 @@ fn a_host_compares_its_own_old_copies_while_a_task_runs_except_one_that_can_undo
 }
 
 #[test]
-fn older_managers_get_no_record_of_writes_that_were_not_synced() {
-    let mut s = Swarm::with(AUTO);
-    let format = Feature::SyncStandbys.format();
-    s.h.write(vec![Change::RaiseFormat { format }]);
-    s.has_server = true;
-    s.deploy(labelled(db(1), SYNC));
-    ask(&mut s, "a");
-    s.edit = silence;
-    s.lose("a", 10);
-    assert!(s.claim().retired[0].is_handed_over);
-}
-
-#[test]
 fn max_loss_does_not_apply_to_a_standby_in_step() {
     let mut s = with_sync(SYNC);
     (s.age, s.edit) = (Some(SECOND * 3600), silence);
@@ -459,7 +439,7 @@ fn a_server_runs_alone_until_sync_begins_unless_its_writers_need_a_standby() {
 /// Its standby could take over without being in step.
 fn with_max_loss(is_in_step: bool) -> Swarm {
     let (h, id) = harness_with_db();
-    let mut s = Swarm::around(h, id, Feature::FailoverOptions.format());
+    let mut s = Swarm::around(h, id);
     s.h.settle();
     s.has_server = true;
     s.deploy(labelled(db(1), "sync=commit,failover=auto,max-loss=5m"));

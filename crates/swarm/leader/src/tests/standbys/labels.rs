@@ -34,8 +34,6 @@ impl Swarm {
     /// The admin's `db` writes `data` and `shop_data`, of which its node names `owner` as the stack.
     fn sharing(owner: Option<&str>) -> Swarm {
         let mut s = Swarm::with(AUTO);
-        let format = Feature::NamedVolumes.format();
-        s.h.write(vec![Change::RaiseFormat { format }]);
         let spec = labelled(mounting(&db(1), "shop_data", false), AUTO);
         s.deploy(with(spec, &[(BACKUP_LABEL, ADMINS)]));
         if let Some(owner) = owner {

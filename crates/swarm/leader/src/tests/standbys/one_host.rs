@@ -70,15 +70,10 @@ fn large(_: &str, orders: &Orders, report: &mut Report) -> bool {
 }
 
 impl Swarm {
-    /// Its managers have the feature, and `data` has no claim yet.
     pub(super) fn for_stacks() -> Swarm {
-        Swarm::of_format(Feature::OneHost.format())
-    }
-
-    fn of_format(format: u32) -> Swarm {
         let mut h = Harness::new(&["a", "b", "c"]);
         h.set_volume_claims(true).unwrap();
-        Swarm::around(h, "".into(), format)
+        Swarm::around(h, "".into())
     }
 
     fn try_stack(&mut self, specs: &[ServiceSpec]) -> Result<(), String> {
@@ -174,13 +169,6 @@ fn a_stack_runs_moves_and_fails_over_as_one() {
         ("b b b b".into(), "data+uploads:ba".into())
     );
     assert_eq!(s.tasks().len(), before + 4);
-}
-
-#[test]
-fn the_label_does_nothing_while_a_manager_is_older() {
-    let mut s = Swarm::of_format(Feature::OneHost.format() - 1);
-    s.stack(&shop());
-    assert_eq!(s.hosts(ALL), "a b c a");
 }
 
 #[test]

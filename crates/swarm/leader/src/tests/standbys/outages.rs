@@ -234,8 +234,6 @@ fn a_silent_primary_stays_while_its_standbys_grant_its_leases() {
 #[test]
 fn a_last_round_hands_over_the_old_copy_and_keeps_the_other_standbys() {
     let mut s = Swarm::with("copies=2,every=10s,failover=auto");
-    let format = Feature::UnsyncedWrites.format();
-    s.h.write(vec![Change::RaiseFormat { format }]);
     let mut others = s.state().members.clone();
     s.leave(Away::Host);
     // The other standby's age is unknown, because it does not report during the failover.

@@ -37,19 +37,6 @@ fn failover_after_outlasts_a_stall_and_delays_the_loss_of_a_host() {
 }
 
 #[test]
-fn the_options_of_failovers_wait_for_the_upgrade() {
-    let mut s = Swarm::with(AUTO);
-    s.h.write(vec![Change::RaiseFormat {
-        format: Feature::SyncStandbys.format(),
-    }]);
-    for option in ["failover-after=30s", "max-loss=5m"] {
-        let spec = labelled(db(1), &format!("{SYNC},{option}"));
-        let refusal = s.h.update(&s.db, spec).unwrap_err().to_string();
-        assert!(refusal.contains("upgrade"), "{refusal}");
-    }
-}
-
-#[test]
 fn a_time_without_a_quorum_does_not_count_as_silence() {
     let mut s = in_step("");
     s.edit = |_, _, _| false;

@@ -42,9 +42,6 @@ struct Site {
 impl Site {
     fn new() -> Site {
         let mut s = Swarm::with(AUTO);
-        s.h.write(vec![Change::RaiseFormat {
-            format: Feature::Reboots.format(),
-        }]);
         for (raft_id, node) in (1..).zip(NODES) {
             let manager = Some(ManagerStatus {
                 raft_id,
@@ -511,9 +508,6 @@ fn a_service_that_completes_during_a_reboot_holds_up_nothing() {
 fn a_run_ends_with_even_hosts() {
     let mut site = Site::new();
     let h = &mut site.s.h;
-    h.write(vec![Change::RaiseFormat {
-        format: Feature::Weights.format(),
-    }]);
     NODES.iter().for_each(|it| h.set_capacity(it, 1_600));
     for at in 0..6 {
         h.start_weighed("a", replicated(&format!("s{at}"), 1), 200);
@@ -534,9 +528,6 @@ fn a_run_ends_with_even_hosts() {
 fn no_host_reboots_while_the_others_lack_the_memory_for_its_volumes() {
     let mut site = Site::new();
     let h = &mut site.s.h;
-    h.write(vec![Change::RaiseFormat {
-        format: Feature::Weights.format(),
-    }]);
     NODES
         .iter()
         .for_each(|it| h.set_capacity(it, if *it == "a" { 1_600 } else { 500 }));

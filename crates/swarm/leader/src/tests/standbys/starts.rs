@@ -110,10 +110,13 @@ impl Harness {
     }
 }
 
-pub(super) fn upgrade_managers(s: &mut Swarm) {
-    s.h.write(vec![Change::RaiseFormat {
-        format: Feature::UndoneMoves.format(),
-    }]);
+#[test]
+fn a_standby_outlasts_the_upgrade_of_all_hosts_together() {
+    let mut s = Swarm::with(AUTO);
+    let members = s.state().members.clone();
+    s.h.store_as_old(members[0].node.as_str());
+    s.pass(5);
+    assert_eq!(s.state().members, members);
 }
 
 #[test]
@@ -125,12 +128,6 @@ fn a_host_that_cannot_be_asked_is_never_a_yes() {
     assert_eq!(
         ["a", "b", "c"].map(|node| s.h.verdict(&s.db, node).rank()),
         [2, 0, 2]
-    );
-    s.h.upgraded.remove("b");
-    s.h.reconnect("b");
-    s.h.settle();
-    assert!(
-        matches!(s.h.verdict(&s.db, "b"), Verdict::NotAsked(why) if why.contains("older version"))
     );
 }
 
@@ -342,7 +339,6 @@ fn a_move_is_undone_once_if_its_tasks_are_rejected_or_keep_crashing() {
         [(false, 20, false), (true, 70, false), (true, 250, true)]
     {
         let mut s = Swarm::with(AUTO);
-        upgrade_managers(&mut s);
         let receiver = s.h.agents.get_mut("c").unwrap();
         (receiver.fails, receiver.missing_image) = (crashes, Some("image:1").filter(|_| !crashes));
         assert_eq!(s.h.ask_move("data", Some("c")), "");
@@ -364,12 +360,9 @@ fn a_move_is_undone_once_if_its_tasks_are_rejected_or_keep_crashing() {
 }
 
 #[test]
-fn a_move_stands_if_its_task_is_slow_or_was_failing_before_or_a_manager_is_older() {
-    for cause in ["slow", "failing", "older"] {
+fn a_move_stands_if_its_task_is_slow_or_was_failing_before() {
+    for cause in ["slow", "failing"] {
         let mut s = Swarm::with(AUTO);
-        if cause != "older" {
-            upgrade_managers(&mut s);
-        }
         if cause == "failing" {
             s.h.agents.get_mut("a").unwrap().fails = true;
             s.deploy(changed(&labelled(db(1), AUTO), |task| {
@@ -427,23 +420,6 @@ fn a_dry_run_asks_the_hosts_of_its_new_tasks() {
     let (fails, notes) = outcome(s.h.checked_plan(drain, || without_image(Registry::Refuses)));
     assert!(
         fails && notes.contains("service files would leave its files in /srv/db behind"),
-        "{notes}"
-    );
-
-    s.h.upgraded.remove("c");
-    s.h.reconnect("c");
-    s.h.settle();
-    let (volume, receiver) = ("data".into(), Some("c".into()));
-    let (fails, notes) = outcome(s.h.checked_plan(
-        Write::MoveVolume {
-            volume,
-            receiver,
-            avoid: Vec::new(),
-        },
-        complete,
-    ));
-    assert!(
-        !fails && notes.ends_with("an older version of starling cannot be asked"),
         "{notes}"
     );
 }

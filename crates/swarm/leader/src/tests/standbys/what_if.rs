@@ -560,9 +560,6 @@ fn data_in_a_bind_needs_a_person_unless_a_label_or_the_host_says_otherwise() {
 #[test]
 fn a_route_stops_with_its_login_server() {
     let mut s = Swarm::with(AUTO);
-    s.h.write(vec![Change::RaiseFormat {
-        format: Feature::RouteOptions.format(),
-    }]);
     s.h.start(on(
         &routed("login", 1, "http://login.example.com,port=80"),
         "c",

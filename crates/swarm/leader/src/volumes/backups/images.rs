@@ -11,7 +11,7 @@ use crate::volumes::moves::reason;
 use model::volume::backup::{
     ClaimBackups, Destination, News, Order, Progress, Report, VolumeBackupChange,
 };
-use model::{BackupRunId, Change, Feature, IdSource, Node, NodeId, NodeState, Role, Timestamp};
+use model::{BackupRunId, Change, IdSource, Node, NodeId, NodeState, Role, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::Store;
@@ -121,7 +121,6 @@ impl ImageBackups {
         let mut holders: Vec<&Node> = view.nodes().map(AsRef::as_ref).collect();
         holders.retain(|node| {
             node.status.state == NodeState::Ready
-                && node.has(Feature::VolumeBackups)
                 && wanted.iter().any(|id| directory.has(&node.id, id))
         });
         // The leader and managers come first, because the node gets the repository's key. After a failure, the next

@@ -22,7 +22,7 @@ pub(crate) use policies::failed_over_at;
 pub(crate) use starts::refusal;
 
 use model::volume::backup::{Destination, VolumeBackupChange};
-use model::{Change, Claim, Feature, IdSource, Task, Timestamp};
+use model::{Change, Claim, IdSource, Task, Timestamp};
 use std::sync::Arc;
 use store::{Changed, Event, Store};
 
@@ -96,10 +96,9 @@ impl Backups {
         };
     }
 
-    /// Whether a pass is needed although no event has marked anything: a time has come, or the log format was raised.
-    pub(crate) fn is_due(&self, view: &Store, now: Timestamp) -> bool {
-        self.due.is_some_and(|at| at <= now)
-            || (self.policies_are_dirty && view.has(Feature::VolumeBackups))
+    /// Whether a pass is needed although no event has marked anything: a time has come, or the policies are still to be recorded.
+    pub(crate) fn is_due(&self, now: Timestamp) -> bool {
+        self.due.is_some_and(|at| at <= now) || self.policies_are_dirty
     }
 
     /// Returns the proposals of one pass. With `everything`, it ignores the hints and examines all claims.
@@ -112,9 +111,6 @@ impl Backups {
     ) -> Vec<Vec<Change>> {
         self.policies_are_dirty |= everything;
         self.has_work |= everything;
-        if !view.has(Feature::VolumeBackups) {
-            return Vec::new();
-        }
         let mut decided = Decided::default();
         if std::mem::take(&mut self.policies_are_dirty) {
             self.has_policies = policies::record(view, &mut decided);

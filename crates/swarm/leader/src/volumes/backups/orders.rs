@@ -4,11 +4,10 @@ use super::active_destination;
 use super::runs::{by_run, cannot_stop, enter, failure};
 use crate::volumes::moves::reason;
 use model::volume::backup::{
-    CheckOutcome, News, Order, Phase, Progress, Report, Retention, Run, SnapshotOptions,
-    VolumeBackupChange,
+    CheckOutcome, News, Order, Phase, Progress, Report, Run, SnapshotOptions, VolumeBackupChange,
 };
 use model::volume::standby::Standbys;
-use model::{Change, Claim, Feature, Meta, NodeId, Timestamp};
+use model::{Change, Claim, Meta, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,8 +58,15 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
             ..claim.clone()
         };
         let volumes = group.iter();
-        let volumes =
-            volumes.map(|(it, _)| (Arc::new(plain(it)), retention(view, it).unwrap_or_default()));
+        let volumes = volumes.map(|(it, _)| {
+            (
+                Arc::new(plain(it)),
+                it.backups
+                    .as_ref()
+                    .map(|it| it.retention())
+                    .unwrap_or_default(),
+            )
+        });
         let order = Order::Volumes {
             id: id.clone(),
             volumes: volumes.collect(),
@@ -77,19 +83,6 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
         all.entry(run.node.clone()).or_default().push(order);
     }
     all
-}
-
-/// The retention for the claim's node. Returns `None`, so that nothing is pruned, for a node of 0.4.0 that would
-/// delete what only `keep-within` or a hold keeps.
-fn retention(view: &Store, claim: &Claim) -> Option<Retention> {
-    let backups = claim.backups.as_ref()?;
-    let needs_guards = !backups.policy.retention.within.is_zero()
-        || backups
-            .last_good
-            .iter()
-            .any(|saved| saved.shrunk_from.is_some());
-    (!needs_guards || view.node(&claim.node)?.has(Feature::BackupGuards))
-        .then(|| backups.retention())
 }
 
 /// A report is about work that its node has no order for, or no longer.
@@ -128,17 +121,9 @@ pub(crate) fn report(
                 |id: &str| id.len() == ID_DIGITS && id.bytes().all(|it| it.is_ascii_hexdigit());
             let mut saved = saved.filter(|it| may_snapshot && is_id(&it.id));
             if let Some(saved) = &mut saved {
-                (saved.shrunk_from).take_if(|id| !is_id(id) || !view.has(Feature::BackupGuards));
+                (saved.shrunk_from).take_if(|id| !is_id(id));
                 let is_auto = claim.backups.as_ref().is_some_and(|it| it.policy.is_auto);
                 (saved.stretch, saved.is_first) = (saved.stretch.filter(|_| is_auto), false);
-                // An older node does not report holds, so the recorded one is carried over.
-                if view
-                    .node(node)
-                    .is_none_or(|it| !it.has(Feature::BackupGuards))
-                {
-                    let last = claim.backups.as_ref().and_then(|it| it.last_good.as_ref());
-                    saved.shrunk_from = last.and_then(|last| last.shrunk_from.clone());
-                }
             }
             let error = match (&saved, error) {
                 (None, None) => {

@@ -4,7 +4,7 @@ use super::Decided;
 use model::volume::backup::{
     CheckPolicy, ClaimBackups, Policy, Retention, SnapshotOptions, StretchedBy, VolumeBackupChange,
 };
-use model::{Claim, Feature, NodeId, Service, Task, TaskState, Timestamp, VolumeLabels, stack};
+use model::{Claim, NodeId, Service, Task, TaskState, Timestamp, VolumeLabels, stack};
 use notation::mounts::PROTECTED_LABEL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -288,12 +288,7 @@ pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
         let snapshot = writers.snapshot(&tied);
         let mut changes = Vec::new();
         for claim in tied {
-            let mut policy = writers.policy(claim, snapshot.clone());
-            // Releases up to 0.3.0 accepted any label, so a spec may ask for options that some managers do not know yet.
-            if policy.has_guards() && !view.has(Feature::BackupGuards) {
-                (policy.retention, policy.check) = Default::default();
-            }
-            policy.is_auto &= view.has(Feature::AutoBackups);
+            let policy = writers.policy(claim, snapshot.clone());
             if !has(claim, &policy) {
                 let volume = claim.volume.clone();
                 changes.push(VolumeBackupChange::SetPolicy { volume, policy });

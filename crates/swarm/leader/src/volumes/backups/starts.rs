@@ -4,12 +4,11 @@ use super::Decided;
 use super::places::Places;
 use super::policies::{Writers, failed_over_at};
 use super::runs::{cannot_stop, has_job};
-use model::feature::Outdated;
 use model::node::Away;
 use model::volume::backup::{CheckPolicy, Phase, VolumeBackupChange};
 use model::{
-    BackupRunId, Claim, ClaimState, DesiredState, Feature, IdSource, Intent, NodeState, Task,
-    TaskState, Timestamp,
+    BackupRunId, Claim, ClaimState, DesiredState, IdSource, Intent, NodeState, Task, TaskState,
+    Timestamp,
 };
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -51,8 +50,8 @@ pub(crate) fn refusal(view: &Store, claim: &Claim) -> Option<String> {
             "node {host} is down, and it has volume {volume}: bring it back first"
         ));
     }
-    if !node.has(Feature::VolumeBackups) {
-        return Some(Outdated::Node(host).refusal(Feature::VolumeBackups.name()));
+    if let Some(why) = node.refusal_below_floor() {
+        return Some(why);
     }
     if claim.state == ClaimState::New {
         return Some(format!(
@@ -91,9 +90,6 @@ pub fn check_obstacle(view: &Store, claim: &Claim, now: Timestamp) -> Option<Str
         let Some(check) = check_of(claim) else {
             return Some(format!("volume {volume} has no backup yet: run 'starling volume backup create {volume}'"));
         };
-        if !node.has(Feature::BackupGuards) {
-            return Some(Outdated::Node(node.hostname()).refusal(Feature::BackupGuards.name()));
-        }
         if view.is_being_rebooted(&node.id) {
             return Some(format!("node {} is being rebooted", claim.host));
         }

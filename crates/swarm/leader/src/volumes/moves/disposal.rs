@@ -4,7 +4,6 @@
 //! shown that it still has the volume: a task runs with it, or the source has written the move's ID into the volume's
 //! chain and reported that. If the volume is known to be lost, the copy is retired, and an operator can choose it.
 
-use model::feature::Release;
 use model::volume::copies::{MAX_CHAIN, VolumeCopy};
 use model::volume::moves::{Fate, Leftover, Order};
 use model::{Claim, Node, NodeState, TaskState};
@@ -57,17 +56,12 @@ fn original(view: &Store, claim: &Claim, copy: &Leftover) -> Original {
     }
 }
 
-/// Whether the node can retire a sealed copy. Nodes of 0.4.0 and earlier retire only installed volumes.
-fn retires_sealed(node: &Node) -> bool {
-    node.features().has_all(Release::V0_5.features())
-}
-
 /// The order for the node of one of the claim's discarded copies. Without one, a sealed copy stays.
 pub(super) fn order(view: &Store, claim: &Claim, copy: &Leftover) -> Option<Order> {
     let (id, volume) = (copy.id.clone(), claim.volume.clone());
     match original(view, claim, copy) {
         Original::Intact => Some(Order::Discard { id, volume }),
-        Original::Lost if retires_sealed(view.node(&copy.node)?) => {
+        Original::Lost => {
             let (mark, name) = (id.to_string(), copy.name(&volume));
             Some(Order::Retire {
                 id,
@@ -77,7 +71,7 @@ pub(super) fn order(view: &Store, claim: &Claim, copy: &Leftover) -> Option<Orde
                 fate: Fate::Kept,
             })
         }
-        Original::Lost | Original::Unknown => None,
+        Original::Unknown => None,
     }
 }
 

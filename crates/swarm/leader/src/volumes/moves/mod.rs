@@ -18,8 +18,8 @@ use model::service::SAVING_LIMIT;
 use model::service::UpdateState;
 use model::volume::moves::{Fault, Move, MoveChange, Phase};
 use model::{
-    Availability, Change, Claim, DesiredState, Feature, IdSource, MoveId, Node, NodeId, NodeState,
-    Task, Timestamp,
+    Availability, Change, Claim, DesiredState, IdSource, MoveId, Node, NodeId, NodeState, Task,
+    Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -120,7 +120,11 @@ pub(crate) fn decide(view: &Store, now: Timestamp, ids: &mut dyn IdSource) -> De
             Next::Enter(phase, error) => {
                 let id = group.moving.id.clone();
                 decided.changes.push(Change::Move(match phase {
-                    Phase::Failed => failure(view, id, Fault::Other, error),
+                    Phase::Failed => MoveChange::Fail {
+                        id,
+                        fault: Fault::Other,
+                        error,
+                    },
                     _ => MoveChange::Enter { id, phase, error },
                 }));
             }
@@ -131,23 +135,11 @@ pub(crate) fn decide(view: &Store, now: Timestamp, ids: &mut dyn IdSource) -> De
     decided
 }
 
-/// The change that makes a move fail. Older managers record only the error.
-pub(crate) fn failure(view: &Store, id: MoveId, fault: Fault, error: String) -> MoveChange {
-    let phase = Phase::Failed;
-    match view.has(Feature::MoveFaults) {
-        true => MoveChange::Fail { id, fault, error },
-        false => MoveChange::Enter { id, phase, error },
-    }
-}
-
 /// Why a node cannot take part in a move, if it cannot.
 pub(crate) fn absence(node: &Node) -> Option<String> {
     let why = match (node.status.state, node.status.away) {
         (NodeState::Down, _) => "is down",
         (_, Away::Host) => "is shutting down",
-        _ if !node.has(Feature::Moves) => {
-            "runs a version of starling that cannot move volumes: upgrade it"
-        }
         _ => return None,
     };
     Some(format!("node {} {why}", node.hostname()))

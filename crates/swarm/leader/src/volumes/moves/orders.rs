@@ -177,7 +177,11 @@ pub(crate) fn report(view: &Store, node: &NodeId, report: Report) -> Option<Chan
                 true => (Fault::Receiver, &moving.to),
                 false => (Fault::Source, &moving.from),
             };
-            super::failure(view, id, fault, Move::error_on(host, &reason(&why)))
+            MoveChange::Fail {
+                id,
+                fault,
+                error: Move::error_on(host, &reason(&why)),
+            }
         }
         News::Gone => {
             claim

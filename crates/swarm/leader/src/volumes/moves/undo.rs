@@ -4,7 +4,7 @@
 use crate::requests::decide_own;
 use model::control::Write;
 use model::volume::moves::{Move, MoveChange, Undone};
-use model::{Change, Claim, Feature, IdSource, NodeId, Task, Timestamp};
+use model::{Change, Claim, IdSource, NodeId, Task, Timestamp};
 use std::time::Duration;
 use store::Store;
 
@@ -34,10 +34,7 @@ pub(crate) fn begin(
     now: Timestamp,
     ids: &mut dyn IdSource,
 ) -> Option<Change> {
-    let last = claim
-        .moved
-        .as_ref()
-        .filter(|it| it.undoes.is_none() && view.has(Feature::UndoneMoves))?;
+    let last = claim.moved.as_ref().filter(|it| it.undoes.is_none())?;
     let source = source_of(view, claim, last)?;
     let on_source = view.failures_on(&task.service, task.spec_version, source);
     let stopped_at = last.stopped_at?;

@@ -9,7 +9,7 @@ use crate::requests::decide_own;
 use model::control::Write;
 use model::volume::moves::Phase;
 use model::volume::standby::Member;
-use model::{Availability, Change, Claim, Feature, Intent, NodeState};
+use model::{Availability, Change, Claim, Intent, NodeState};
 use notation::mounts::PROTECTED_LABEL;
 use scheduler::Mounter;
 use std::time::Duration;
@@ -26,7 +26,6 @@ pub(crate) fn leaves_with_drain(view: &Store, claim: &Claim, mounters: &[&Mounte
         node.spec.availability == Availability::Drain && node.status.state == NodeState::Ready
     });
     is_drained
-        && view.has(Feature::Relocations)
         && claim.standbys.as_ref().is_some_and(|it| it.needs_lease())
         && !view.is_being_rebooted(&claim.node)
         && (mounters.iter()).any(|it| it.spec.labels.contains_key(PROTECTED_LABEL))
@@ -82,8 +81,7 @@ impl Coordinator {
         group: &Group<'_>,
     ) -> Vec<Change> {
         let (view, now, wall) = (pass.view, pass.now, pass.wall);
-        let is_full = view.has(Feature::Relocations)
-            && group.state.needs_lease()
+        let is_full = group.state.needs_lease()
             && is_ready(view, group)
             && view
                 .node(group.node())

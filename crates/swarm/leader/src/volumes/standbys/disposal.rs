@@ -7,7 +7,7 @@ use super::{Coordinator, is_down};
 use model::volume::copies::VolumeCopy;
 use model::volume::standby::lease::RENEWAL;
 use model::volume::standby::{CopyReport, Failover, Member, Orders, StandbyChange};
-use model::{Change, Claim, Feature, StandbyId};
+use model::{Change, Claim, StandbyId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
@@ -35,7 +35,6 @@ pub(super) fn is_ahead(view: &Store, claims: &[&Claim], member: &Member) -> bool
 /// Whether the member [is ahead](is_ahead), or its node has not reported its copies since a restore of the swarm.
 pub(super) fn may_be_ahead(view: &Store, claims: &[&Claim], member: &Member) -> bool {
     let is_awaited = view.recovery().is_some()
-        && view.has(Feature::Copies)
         && (view.node(&member.node)).is_some_and(|it| !it.copies.is_reported);
     is_awaited || is_ahead(view, claims, member)
 }

@@ -18,9 +18,7 @@ use model::volume::moves::Move;
 use model::volume::relocation::{Cause, FailoverCause};
 use model::volume::standby::lease::EXPIRY;
 use model::volume::standby::{CopyReport, Failover, Member, SHUTDOWN_WAIT, StandbyChange};
-use model::{
-    Change, Claim, Feature, Intent, MoveId, NodeState, Task, TaskState, TaskStatus, Timestamp,
-};
+use model::{Change, Claim, Intent, MoveId, NodeState, Task, TaskState, TaskStatus, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
@@ -257,20 +255,18 @@ impl Coordinator {
                 // would otherwise run on.
                 let wanted = tasks.values().filter(|it| it.is_wanted());
                 let mut changes = Vec::from_iter(wanted.map(|it| dismiss(it)));
-                if view.has(Feature::Relocations) {
-                    changes.push(Change::ExplainFailover(
-                        self.explain(view, group, failover, now, wall),
-                    ));
-                }
+                changes.push(Change::ExplainFailover(
+                    self.explain(view, group, failover, now, wall),
+                ));
                 if !is_down(view, group.node()) {
                     let why = "a standby has taken over its volume";
                     changes.extend(tasks.values().map(|it| give_up(it, wall, why)));
                     self.note_moved(view, (group.node(), now), tasks.values().copied());
                 }
-                let may_lack_writes = view.has(Feature::UnsyncedWrites)
-                    && !(group.state.policy.each_write
-                        && self.is_in_step(view, group.state, &failover.to, now))
-                    && !self.has_last_round(view, group, &failover.to, now);
+                let has_each_write = group.state.policy.each_write
+                    && self.is_in_step(view, group.state, &failover.to, now);
+                let may_lack_writes =
+                    !has_each_write && !self.has_last_round(view, group, &failover.to, now);
                 changes.push(Change::Standbys(StandbyChange::TakeOver {
                     id,
                     age,

@@ -1,7 +1,7 @@
 //! The groups of volumes that the claims record, and those that the services ask for.
 
 use model::volume::standby::{Failover, Policy, Standbys};
-use model::{Claim, ClaimState, Feature, NodeId};
+use model::{Claim, ClaimState, NodeId};
 use scheduler::Mounter;
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
@@ -124,10 +124,7 @@ pub(super) fn wanted<'a>(view: &'a Store, mounters: &'a [Mounter<'a>]) -> Vec<Wa
         let policy = tying
             .iter()
             .filter_map(|at| slots[*at].mounter.protection.standby)
-            .reduce(Policy::and)
-            // Releases up to 0.3.0 accepted any label, so a spec may ask for options that some managers do not know yet.
-            .filter(|it| !it.is_sync || view.has(Feature::SyncStandbys))
-            .filter(|it| !it.has_failover_options() || view.has(Feature::FailoverOptions));
+            .reduce(Policy::and);
         if policy.is_some() || claims.iter().any(|it| active(it).is_some()) {
             claims.sort_by_key(|it| &it.volume);
             let mounters = tying.iter().map(|at| slots[*at].mounter).collect();

@@ -122,8 +122,7 @@ impl Coordinator {
         member: &Member,
         now: Duration,
     ) -> bool {
-        view.has(model::Feature::Relocations)
-            && is_listed(view, state, member)
+        is_listed(view, state, member)
             && self.is_complete(view, state, member, now)
             && !self.is_in_step(view, state, member, now)
     }

@@ -4,12 +4,9 @@ use super::groups::{Group, Wanted, active};
 use super::spread::Share;
 use super::{Coordinator, disposal};
 use crate::volumes::moves::{absence, images, unavailability};
-use model::feature::Outdated;
 use model::start::Verdict;
 use model::volume::standby::{Member, Policy, StandbyChange, Standbys};
-use model::{
-    Change, Claim, Feature, IdSource, Intent, Node, NodeId, NodeState, StandbyId, Timestamp,
-};
+use model::{Change, Claim, IdSource, Intent, Node, NodeId, NodeState, StandbyId, Timestamp};
 use scheduler::{Mounter, SyncVolumes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -45,10 +42,7 @@ pub(super) struct Pass<'a> {
 pub(crate) fn unsuited(node: &Node) -> Option<String> {
     let is_away = node.status.state != NodeState::Ready;
     let away = || is_away.then(|| format!("node {} is not ready", node.hostname()));
-    outdated(node, None)
-        .or_else(|| absence(node))
-        .or_else(|| unavailability(node))
-        .or_else(away)
+    absence(node).or_else(|| unavailability(node)).or_else(away)
 }
 
 /// Why `node` could not run those of `mounters` that ask for standbys. Others, such as old jobs, must not stop a failover.
@@ -72,15 +66,6 @@ pub(crate) fn verdict<'a>(
         mounters.filter(|it| it.protection.standby.is_some()),
         node,
     )
-}
-
-fn outdated(node: &Node, policy: Option<Policy>) -> Option<String> {
-    let feature = match policy {
-        Some(it) if it.has_failover_options() => Feature::FailoverOptions,
-        Some(it) if it.is_sync => Feature::SyncStandbys,
-        _ => Feature::Standbys,
-    };
-    (!node.has(feature)).then(|| Outdated::Node(node.hostname()).refusal(feature.name()))
 }
 
 impl<'a> Pass<'a> {
@@ -109,9 +94,7 @@ impl<'a> Pass<'a> {
 
     /// Why `node` could not run the group's services now, if so.
     pub(super) fn misfit(&self, wanted: &Wanted<'_>, node: &Node) -> Option<String> {
-        unsuited(node)
-            .or_else(|| outdated(node, wanted.policy))
-            .or_else(|| misfit(self.view, wanted.mounters.iter().copied(), node))
+        unsuited(node).or_else(|| misfit(self.view, wanted.mounters.iter().copied(), node))
     }
 
     pub(super) fn verdict(&self, wanted: &Wanted<'_>, node: &Node) -> Verdict {
@@ -172,6 +155,8 @@ impl<'a> Pass<'a> {
         // The drain for a reboot ends soon, and a new member would need a whole copy.
         let may_stay = self.view.is_being_rebooted(&node.id);
         match node.status.state {
+            // After all hosts were upgraded together, it is about to report its new version. Otherwise it will soon be down.
+            NodeState::Ready if node.features().is_below_floor() => false,
             NodeState::Ready => {
                 !may_stay
                     && (self.misfit(wanted, node).is_some()
@@ -252,12 +237,6 @@ impl<'a> Pass<'a> {
     /// Chooses a new member among the nodes that fit.
     fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
         let view = self.view;
-        if let Some(why) = view
-            .node(&wanted.claims[0].node)
-            .and_then(|it| outdated(it, wanted.policy))
-        {
-            return Err(why);
-        }
         let nodes = self.candidates(wanted, members);
         let mut unfit = members
             .iter()
@@ -323,14 +302,16 @@ impl Coordinator {
             let state = active(claim).filter(|it| !it.members.is_empty());
             state.is_none_or(|it| self.is_intact(pass.view, &claim.node, &it.term, pass.now))
         });
-        // A synchronous copy has another format, so the members get new ones unless all can convert theirs.
-        let converts = |member: &Member| {
-            let node = pass.view.node(&member.node);
-            wanted.policy.is_some() && node.is_some_and(|it| it.has(Feature::ConvertedCopies))
-        };
+        // A synchronous copy has another format, to which the members convert theirs.
         let old = wanted.recorded().map(|it| it.state).filter(|state| {
             state.policy.is_sync == wanted.is_sync()
-                || (is_intact && !state.members.is_empty() && state.members.iter().all(converts))
+                || (is_intact
+                    && !state.members.is_empty()
+                    && wanted.policy.is_some()
+                    && state
+                        .members
+                        .iter()
+                        .all(|it| pass.view.node(&it.node).is_some()))
         });
         let mut new = match old {
             Some(old) => old.clone(),

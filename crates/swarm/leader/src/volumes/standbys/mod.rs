@@ -28,7 +28,7 @@ pub use size::{MAX_GROUP, in_large_groups};
 use groups::Group;
 use model::volume::moves::Image;
 use model::volume::standby::{CopyReport, CopyStatus, InStep, Member, Report, Status};
-use model::{Change, Feature, IdSource, MoveId, NodeId, NodeState, StandbyId, Timestamp};
+use model::{Change, IdSource, MoveId, NodeId, NodeState, StandbyId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
@@ -144,7 +144,7 @@ impl Coordinator {
             return decided;
         }
         decided.again_in = Some(DECIDE_AGAIN);
-        if is_recovering(view) || !view.has(Feature::Standbys) {
+        if is_recovering(view) {
             return decided;
         }
         for group in &groups {

@@ -7,7 +7,7 @@ use super::groups::{Wanted, active};
 use super::members::Pass;
 use model::usage::MIN_WEIGHT;
 use model::volume::standby::Member;
-use model::{Availability, Feature, Intent, NodeId, NodeState, StandbyId};
+use model::{Availability, Intent, NodeId, NodeState, StandbyId};
 use scheduler::OneHost;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -80,7 +80,7 @@ impl Share {
 impl<'a> Pass<'a> {
     /// Counts what each node would take over from each primary.
     pub(super) fn count_shares<'w>(&mut self, groups: impl Iterator<Item = &'w Wanted<'w>>) {
-        for wanted in groups.filter(|_| self.view.has(Feature::Weights)) {
+        for wanted in groups {
             for member in active(wanted.claims[0]).iter().flat_map(|it| &it.members) {
                 self.add_share(wanted, &member.node);
             }
@@ -88,14 +88,12 @@ impl<'a> Pass<'a> {
     }
 
     pub(super) fn add_share(&mut self, wanted: &Wanted<'_>, node: &NodeId) {
-        if self.view.has(Feature::Weights) {
-            let own = Share::of(self.view, wanted);
-            let total = self
-                .shares
-                .entry((wanted.claims[0].node.clone(), node.clone()))
-                .or_default();
-            (total.weight, total.groups) = (total.weight + own.weight, total.groups + own.groups);
-        }
+        let own = Share::of(self.view, wanted);
+        let total = self
+            .shares
+            .entry((wanted.claims[0].node.clone(), node.clone()))
+            .or_default();
+        (total.weight, total.groups) = (total.weight + own.weight, total.groups + own.groups);
     }
 
     /// What `node` would take over from the group's primary.
@@ -166,9 +164,6 @@ impl Coordinator {
     /// Begins or ends the replacement of one standby. Each item of `all` is a group, or the parts of a stack.
     pub(super) fn spread(&mut self, pass: &mut Pass<'_>, all: &[Vec<Wanted<'_>>]) {
         let (view, now) = (pass.view, pass.now);
-        if !view.has(Feature::Weights) {
-            return;
-        }
         let recorded = |wanted: &'_ Wanted<'_>| {
             active(wanted.claims[0])
                 .map(|it| it.members.clone())

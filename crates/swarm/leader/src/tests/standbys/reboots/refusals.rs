@@ -173,10 +173,6 @@ fn no_flag_overrides_a_host_that_does_not_allow_reboots() {
     site.refuses("b", "has no reboot-command");
     site.host("a").boot_id.clear();
     site.refuses("a", "boot_id");
-    site.s.h.upgraded.remove("c");
-    site.s.h.reconnect("c");
-    site.pass(1);
-    site.refuses("c", "upgrade it first");
 }
 
 #[test]
@@ -300,8 +296,6 @@ fn a_disposable_stack_refuses_no_reboot() {
     use model::actor::{Grant, STACK_LABEL};
     let mut site = Site::new();
     let h = &mut site.s.h;
-    let format = Feature::DisposableStacks.format();
-    h.write(vec![Change::RaiseFormat { format }]);
     let in_stack = |mut spec: ServiceSpec| {
         spec.labels.insert(STACK_LABEL.into(), "pr-1".into());
         spec

@@ -1,8 +1,6 @@
 //! Reboots of hosts whose services may not run elsewhere, and the number of moves.
 
-use super::super::starts::{
-    MISSING, binding, in_doubt, upgrade_managers, without_file, without_image,
-};
+use super::super::starts::{MISSING, binding, in_doubt, without_file, without_image};
 use super::*;
 use model::start::Registry;
 use model::volume::storage::{DISPOSABLE_MOUNTS_LABEL, SHARED_MOUNTS_LABEL};
@@ -145,7 +143,7 @@ fn no_task_stops_for_a_host_without_its_image() {
 }
 
 #[test]
-fn a_run_waits_for_an_answer_but_not_for_an_older_node() {
+fn a_run_waits_for_an_answer() {
     let mut site = Site::new();
     site.s.h.answer("a c", "web", &in_doubt());
     site.begin("b", OPTIONS);
@@ -153,23 +151,12 @@ fn a_run_waits_for_an_answer_but_not_for_an_older_node() {
         Step::Checking,
         "it is unknown whether service web can start on host-c: a share hangs",
     );
-    site.s.h.features_of_upgraded = model::feature::Release::V0_5;
-    for node in ["a", "c"] {
-        site.s.h.reconnect(node);
-    }
-    site.reach(Step::Done);
-    let actions = site.forecasts(&["b"], false).remove(0).actions;
-    assert!(
-        actions[1].ends_with("an older version of starling cannot be asked"),
-        "{actions:?}"
-    );
 }
 
 #[test]
 fn a_volume_moves_back_if_its_service_does_not_start_on_the_standby() {
     for is_slow in [false, true] {
         let mut site = Site::new();
-        upgrade_managers(&mut site.s);
         site.s
             .h
             .execute(Write::RemoveService(site.web.clone()))
@@ -195,7 +182,6 @@ fn a_volume_moves_back_if_its_service_does_not_start_on_the_standby() {
 #[test]
 fn a_volume_moves_back_after_its_retired_copy_is_deleted() {
     let mut site = Site::new();
-    upgrade_managers(&mut site.s);
     let removal = Write::RemoveService(site.web.clone());
     site.s.h.execute(removal).unwrap();
     site.begin("a", OPTIONS);

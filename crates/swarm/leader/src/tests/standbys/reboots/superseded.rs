@@ -53,10 +53,9 @@ fn a_copy_stays_after_a_failover_and_so_does_an_earlier_one() {
 #[test]
 fn a_copy_from_a_swarm_with_older_managers_stays() {
     let mut s = pair(Swarm::with(AUTO));
+    s.h.replay_as(Release::V0_4);
     s.h.move_data_to("b");
-    s.h.write(vec![Change::RaiseFormat {
-        format: Feature::LastRounds.format(),
-    }]);
+    s.h.raise_to_floor();
     assert!(superseded(&mut s).is_empty());
     assert_eq!(s.nodes(), "ba");
 }

@@ -107,15 +107,6 @@ fn invalid_requests_are_refused() {
         let refusal = site.ask(write);
         assert!(refusal.starts_with(start), "{refusal}");
     }
-    let older = Swarm::with(AUTO)
-        .h
-        .execute(Write::Reboots(window("@daily", 60)));
-    assert!(
-        older
-            .unwrap_err()
-            .to_string()
-            .contains("upgrade all managers")
-    );
 }
 
 #[test]
@@ -151,8 +142,6 @@ fn data_in_a_bind_stops_the_window_after_the_other_hosts() {
 #[test]
 fn a_host_that_cannot_be_rebooted_or_still_asks_after_a_whole_window_needs_a_person() {
     let (mut site, mut survey) = (Site::new(), Survey::default());
-    let format = Feature::RebootRequests.format();
-    site.s.h.write(vec![Change::RaiseFormat { format }]);
     let (since, hour) = (site.s.h.now, SECOND * 3600);
     let mut troubles = |site: &Site, after: Duration| {
         let (view, now) = (&site.s.h.store, site.s.h.now + after);
