@@ -2,6 +2,7 @@
 
 mod architecture;
 mod dependencies;
+mod floor;
 mod manual;
 mod messages;
 mod openapi;
