@@ -361,6 +361,11 @@ impl Host {
     /// Stops the daemon and starts another one, which may have other arguments.
     pub fn replace_daemon(&self, daemon: Daemon) -> Result<()> {
         self.stop_daemon()?;
+        self.start_with(daemon)
+    }
+
+    /// As [`Host::start`], with another daemon than the one that was stopped.
+    pub fn start_with(&self, daemon: Daemon) -> Result<()> {
         *self.replaced.lock().unwrap_or_else(PoisonError::into_inner) =
             Some(Box::leak(Box::new(daemon)));
         self.start()

@@ -3,6 +3,7 @@
 
 mod docker_names;
 mod kernel;
+mod old_processes;
 mod service;
 mod storage;
 

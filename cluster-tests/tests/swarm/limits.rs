@@ -65,7 +65,9 @@ fn a_harmful_spec_of_0_3_0_is_held_back_and_a_large_one_runs() -> Result<()> {
         Ok(())
     })?;
     story.step("the upgraded manager names them", || {
-        host.upgrade(Daemon::starling()?.binary()?)?;
+        // A supervisor of 0.3.0 is too old to be adopted.
+        host.shut_down()?;
+        host.start_with(Daemon::starling()?)?;
         cluster.wait_all_ready()?;
         Service::named("first").create(&host.api())?;
         eventually("the task says why it waits", DEADLINE, || {

@@ -20,7 +20,7 @@ use anyhow::{Context, bail};
 use api::events::EventHub;
 use api::{Api, Peer};
 use builder::Builder;
-use engine::{Engine, EngineConfig};
+use engine::{Engine, EngineConfig, ProcessError};
 use futures_util::StreamExt;
 use images::Images;
 use node::EngineVolumes;
@@ -47,15 +47,15 @@ const WORKER_THREADS: usize = 2;
 const UMASK: u32 = 0o022;
 /// Exit code of a daemon that could not start.
 const FAILURE: i32 = 1;
+/// Exit code of a daemon that has found processes that are too old: `EX_CONFIG`. The unit does not restart it then, because
+/// each attempt connects to the supervisors. That resets their absence timers, so tasks would run on beside their replacements.
+const UNSUPPORTED_PROCESSES: i32 = 78;
 
 /// Runs `starling daemon`. `args` starts with `daemon`.
 pub(crate) fn main(args: &[OsString]) -> i32 {
     match config::read(args) {
         Ok(Command::Exit(code)) => code,
-        Ok(Command::Validated) => {
-            println!("configuration OK");
-            0
-        }
+        Ok(Command::Validate(config)) => report(validate(&config)),
         Ok(Command::Run(config)) => report(start(*config, args)),
         Err(error) => report(Err(error)),
     }
@@ -69,9 +69,29 @@ fn report(result: anyhow::Result<()>) -> i32 {
                 true => tracing::error!(error = with_causes(&*error), "the daemon failed"),
                 false => eprintln!("starling daemon: {}", with_causes(&*error)),
             }
-            FAILURE
+            match error.downcast_ref() {
+                Some(ProcessError::Unsupported { .. }) => UNSUPPORTED_PROCESSES,
+                _ => FAILURE,
+            }
         }
     }
+}
+
+/// Runs `--validate`. The package and `machine upgrade` rely on its check of processes before they replace a daemon.
+fn validate(config: &Config) -> anyhow::Result<()> {
+    // Other users cannot enter the exec root, nor start a daemon.
+    if nix::unistd::geteuid().is_root() {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .context("cannot start the runtime")?;
+        runtime.block_on(engine::check_processes(
+            &config.data_root,
+            &config.exec_root,
+        ))?;
+    }
+    println!("configuration OK");
+    Ok(())
 }
 
 fn start(config: Config, args: &[OsString]) -> anyhow::Result<()> {
@@ -106,6 +126,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         tracing::warn!("{warning}");
     }
     node::swarm::Hold::check(&config.data_root, config.release).map_err(anyhow::Error::msg)?;
+    engine::check_processes(&config.data_root, &config.exec_root).await?;
     crate::roots::prepare(&config.data_root, &config.exec_root, &config.sockets)?;
     let _lock = DataLock::take(&config.data_root)?;
     // Do this before opening anything, so that a socket in use stops the daemon before it has changed any state.

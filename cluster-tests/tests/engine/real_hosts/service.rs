@@ -12,7 +12,7 @@ const RUN_SERVER: &str = "mkdir out
     until test -e out/up; do sleep 0.05; done";
 
 /// Makes the host appear to run systemd, with the given scripts in `bin` as its commands.
-fn mock_systemd(host: &Host, programs: &[(&str, &str)]) -> Result<()> {
+pub(super) fn mock_systemd(host: &Host, programs: &[(&str, &str)]) -> Result<()> {
     shell(host, "mkdir -p bin /run/systemd/system")?;
     for (name, script) in programs {
         // Not written by this process: a child of another test could still have it open when it is executed.

@@ -80,6 +80,7 @@ pub mod step;
 mod stop;
 pub mod streams;
 mod supervise;
+mod unsupported;
 mod update;
 mod uploads;
 pub mod usage;
@@ -112,6 +113,7 @@ pub use sandbox::tcp::round_trip;
 pub use sandbox::tuning::{DiskLimit, DiskRate, Tuning};
 pub use sandbox::{MASKED_PATHS, READONLY_PATHS, Support, boot_time};
 pub use stop::StopOptions;
+pub use unsupported::{ProcessError, check_processes};
 pub use update::UpdateError;
 pub use volumes::lease::Lease;
 pub use volumes::{

@@ -54,7 +54,7 @@ pub use cgroup::{
 };
 pub use client::{
     ClientError, ConnectError, ExecError, ExecHandle, Hold, StartError, Started, Supervisor,
-    SupervisorConfig,
+    SupervisorConfig, unsupported_containers,
 };
 pub use container::apparmor::Confinement;
 pub use container::filesystems::{MASKED_PATHS, READONLY_PATHS};

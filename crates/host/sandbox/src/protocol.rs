@@ -2,16 +2,10 @@
 //! many bytes of JSON, over a Unix stream socket. Both sides ignore unknown fields.
 //!
 //! The supervisor first sends the versions that it supports, [`OLDEST_PROTOCOL`] to [`NEWEST_PROTOCOL`]. The client
-//! replies with [`Request::Greet`] and the newest version that both support. Without that reply, the oldest is used.
+//! replies with [`Request::Greet`] and the newest version that both support.
 //!
-//! | protocol | since | features |
-//! |---|---|---|
-//! | 1 | 0.1.0 | start, list, signals, acknowledgements, exec |
-//! | 2 | 0.2.0 | `Greet`, `Leave`, `StopAll`, `Watch`: stopping containers without a daemon |
-//! | 3 | 0.2.0 | `Keep`, `Kept`, `Forget`: sockets outlive a daemon |
-//! | 4 | 0.2.0 | numbered runs, `Freeze`, `Thaw`, `Attach`, `Resize`, sessions |
-//! | 5 | 0.3.0 | `KeepListener`; `KillAll` also cancels a queued start |
-//! | 6 | 0.4.0 | `Hold`, `Release`: freezing with a deadline; `Lease`, `Revoke`, `Fencing`: leases of volumes |
+//! A supervisor outlives any number of upgrades, so the oldest version is raised only with a reason. Of an even older
+//! supervisor, the client uses just the hello, [`Request::List`] and [`Request::Shutdown`], which never change.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -23,8 +17,8 @@ use crate::state::{ContainerState, ExecResult, Exit, HoldEnd};
 use crate::stopping::StopRule;
 use crate::streams::{Process, Session, SessionState, TerminalSize, Wanted};
 
-/// The oldest supported protocol version.
-pub(crate) const OLDEST_PROTOCOL: u32 = 1;
+/// The oldest supported protocol version, which dates from 0.4.0.
+pub(crate) const OLDEST_PROTOCOL: u32 = 6;
 /// The newest supported protocol version.
 pub(crate) const NEWEST_PROTOCOL: u32 = 6;
 /// The level of exec features that the supervisor supports, or 0 if it reports none. Container specs need no level,

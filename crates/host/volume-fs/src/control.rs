@@ -257,6 +257,10 @@ impl Server {
     /// # Errors
     /// When it does not answer.
     pub fn exchange(&self, order: Option<Order>) -> io::Result<Option<Status>> {
+        self.exchange_as(order)
+    }
+
+    fn exchange_as<T: DeserializeOwned>(&self, order: Option<Order>) -> io::Result<Option<T>> {
         match self.call(&Call::Exchange(order)) {
             Err(error)
                 if matches!(
@@ -268,6 +272,24 @@ impl Server {
             }
             socket => receive(BufReader::new(socket?)).map(Some),
         }
+    }
+
+    /// Whether a server is running whose stream has a revision that is no longer supported. This changes nothing.
+    ///
+    /// # Errors
+    /// When it may be running, but does not answer.
+    pub fn is_unsupported(&self) -> io::Result<bool> {
+        /// A status names no revision, but has had this field since revision 2.
+        #[derive(Deserialize)]
+        struct AnyStatus {
+            changes: Option<u64>,
+        }
+        // Only later servers get a log. They are not asked, so that one that hangs cannot keep a daemon from starting.
+        if disk::exists(&self.0.join(crate::end::LOG))? {
+            return Ok(false);
+        }
+        let status = self.exchange_as::<AnyStatus>(None)?;
+        Ok(status.is_some_and(|it| it.changes.is_none()))
     }
 
     /// The blocks that were written since a mark. The first call begins the tracking.
@@ -360,4 +382,39 @@ fn answer(
         }),
     };
     spawned.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_answer_or_a_closed_socket_shows_that_a_server_is_supported() {
+        let directory = tempfile::tempdir().unwrap();
+        let server = Server(directory.path().to_owned());
+        assert!(!server.is_unsupported().unwrap());
+        let listener = UnixListener::bind(directory.path().join("socket")).unwrap();
+        let answering = |line: &str| {
+            std::thread::scope(|scope| {
+                let asked = scope.spawn(|| server.is_unsupported().ok());
+                let (mut socket, _) = listener.accept().unwrap();
+                let call = receive(BufReader::new(&socket)).unwrap();
+                assert!(matches!(call, Call::Exchange(None)));
+                socket.write_all(line.as_bytes()).unwrap();
+                drop(socket);
+                asked.join().unwrap()
+            })
+        };
+        let old = r#"{"version":"0.5.0","request":null,"is_stalled":false}"#;
+        assert_eq!(answering(old), Some(true));
+        assert_eq!(answering(r#"{"version":"0.6.0","changes":0}"#), Some(false));
+        assert_eq!(answering(""), None);
+        // Nothing answers now.
+        let log = directory.path().join(crate::end::LOG);
+        server.create_log().unwrap();
+        assert!(!server.is_unsupported().unwrap());
+        std::fs::remove_file(log).unwrap();
+        drop(listener);
+        assert!(!server.is_unsupported().unwrap());
+    }
 }

@@ -10,7 +10,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-const LOG: &str = "log";
+pub(crate) const LOG: &str = "log";
 const END: &str = "end";
 /// The bytes that are read of the log. A server writes there only as it ends, and the cause comes first.
 const MAX_LOG: u64 = 2048;

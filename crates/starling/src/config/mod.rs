@@ -143,8 +143,8 @@ struct Raw {
 pub(crate) enum Command {
     /// Run the daemon with this configuration.
     Run(Box<Config>),
-    /// Report that the configuration is valid.
-    Validated,
+    /// Report whether a daemon with this valid configuration could start.
+    Validate(Box<Config>),
     /// Help or a usage error was printed. Exit with this code.
     Exit(i32),
 }
@@ -193,7 +193,7 @@ pub(crate) fn read(args: &[OsString]) -> anyhow::Result<Command> {
         for warning in &config.warnings {
             eprintln!("starling daemon: {warning}");
         }
-        return Ok(Command::Validated);
+        return Ok(Command::Validate(Box::new(config)));
     }
     Ok(Command::Run(Box::new(config)))
 }

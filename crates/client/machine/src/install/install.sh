@@ -29,7 +29,7 @@ if [ -n "$running" ] || [ -e "$launcher" ]; then
     [ "$old" = "$(printf '%s\n' "$flags" | data_root)" ] ||
         fail "the daemon would lose its data root: use ${old:+--engine-opt data-root=}${old:-no --engine-opt data-root}. To change it, first stop the daemon, move the directory, and delete $launcher"
 fi
-# The binary that will run checks the options and daemon.json before anything changes.
+# The binary that will run checks the options, daemon.json, and the supervisors and volume servers, before anything changes.
 eval "\"\$binary\" daemon --validate $flags $(sockets)" >/dev/null
 
 # put MODE FILE TEXT. The marker is first, so that the restart follows even if this script is killed.

@@ -84,7 +84,7 @@ fn script(variables: &[(&str, &str)]) -> String {
         quote(POSTINST),
     );
     format!(
-        "{variables}put_units() {{\n{units}}}\npostinst() {{ sh -c {postinst} postinst \"$@\" 9>&-; }}\n{START}{INSTALL}"
+        "{variables}put_units() {{\n{units}}}\npostinst() {{ STARLING_VALIDATED=yes sh -c {postinst} postinst \"$@\" 9>&-; }}\n{START}{INSTALL}"
     )
 }
 

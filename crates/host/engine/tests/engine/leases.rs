@@ -4,7 +4,7 @@ use crate::snapshots::{SmallDisk, writer};
 use crate::support::Host;
 use engine::contents::VolumeImport;
 use engine::{
-    ContainerConfig, HealthConfig, Lease, Phase, RestartPolicy, StartError, State, StopOptions,
+    ContainerConfig, HealthConfig, Lease, RestartPolicy, StartError, State, StopOptions,
     VolumeRequest, boot_time,
 };
 use futures_util::future::join_all;
@@ -277,27 +277,4 @@ async fn the_start_period_excludes_paused_time() {
     eventually("the next probe", || health().log != before).await;
     // On a busy machine, it may really have run for that long.
     assert!(health().failing_streak == 0 || boot_time() - begun >= period * 2);
-}
-
-#[tokio::test]
-async fn a_writer_under_an_older_supervisor_gets_no_lease() {
-    let Some(released) = test_support::released("0.3.0") else {
-        return;
-    };
-    let mut host = Host::new().await;
-    host.close();
-    host.open_with(released).await;
-    let id = created(&host, "writer").await;
-    host.engine().start(&id).await.unwrap();
-    host.close();
-    host.open().await;
-    let error = host
-        .engine()
-        .set_lease("data", Lease::Until(LONG))
-        .await
-        .unwrap_err();
-    assert!(error.to_string().contains("restart it"), "{error}");
-    assert!(leased(&host).is_empty() && state(&host, &id).phase == Phase::Running);
-    set(&host, Lease::Revoked).await;
-    assert_killed(&host, &id).await;
 }

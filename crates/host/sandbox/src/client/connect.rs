@@ -1,7 +1,7 @@
 //! Finds the host's supervisors, or starts one.
 //!
-//! Each supervisor has its own directory: the exec root itself, as in the first version, or `supervisors/N` below it
-//! if the exec root was in use when the supervisor started.
+//! Each supervisor has its own directory: the exec root itself, or `supervisors/N` below it if the exec root was in use
+//! when the supervisor started.
 
 use std::ffi::OsString;
 use std::io;
@@ -17,7 +17,7 @@ use super::link::{Events, Hello, Link, ReadError, read_frame};
 use super::{ClientError, ConnectError};
 use crate::identity::FileIdentity;
 use crate::protocol::{NEWEST_PROTOCOL, OLDEST_PROTOCOL, Request, SOCKET_NAME, ServerFrame};
-use crate::state::ContainerState;
+use crate::state::{ContainerState, Status};
 use crate::stopping::ABSENCE_LIMIT;
 use crate::supervisor::EXIT_RUNNING;
 use crate::supervisor_dirs;
@@ -87,14 +87,62 @@ pub(super) async fn connect_or_start(
     }
 }
 
+/// The IDs of the containers that run under a supervisor whose protocol is too old for this daemon. It starts, stops and
+/// writes nothing.
+///
+/// # Errors
+/// When a supervisor may be running, but cannot be asked.
+pub async fn unsupported_containers(exec_root: &Path) -> Result<Vec<String>, ConnectError> {
+    let mut ids = Vec::new();
+    for dir in directories(exec_root)? {
+        if let Some((link, _events)) = connect(&dir).await?
+            && link.hello.protocol < OLDEST_PROTOCOL
+        {
+            let listed = running(&link).await;
+            ids.extend(listed.map_err(|error| incompatible(&dir, error.to_string()))?);
+        }
+    }
+    Ok(ids)
+}
+
+fn directories(exec_root: &Path) -> Result<Vec<PathBuf>, ConnectError> {
+    supervisor_dirs::taken(exec_root).map_err(|source| ConnectError::Connect {
+        path: exec_root.to_owned(),
+        source,
+    })
+}
+
+/// The IDs of a supervisor's containers that have not exited.
+async fn running(link: &Link) -> Result<Vec<String>, ClientError> {
+    let mut all = link.list().await?;
+    all.retain(|it| !matches!(it.status, Status::Exited(_)));
+    Ok(Vec::from_iter(all.into_iter().map(|it| it.id)))
+}
+
+fn incompatible(dir: &Path, reason: String) -> ConnectError {
+    let path = dir.join(SOCKET_NAME);
+    ConnectError::Protocol { path, reason }
+}
+
+/// Asks a supervisor whose protocol is too old to exit, unless containers run under it. Its records keep their exits for
+/// the successor that the next attempt starts.
+async fn dismiss(link: &Link, dir: &Path) -> Attempt {
+    let protocol = link.hello.protocol;
+    let reason = format!("it supports version {protocol}, this daemon {OLDEST_PROTOCOL} or later");
+    match running(link).await {
+        Ok(ids) if ids.is_empty() => {
+            // It may exit before its reply arrives. If it stays, the next attempt finds it again.
+            let _ = link.done(Request::Shutdown).await;
+            Attempt::Again(incompatible(dir, reason))
+        }
+        Ok(_) => Attempt::Failed(incompatible(dir, reason)),
+        Err(error) => lost(error),
+    }
+}
+
 /// Scans all supervisor directories once.
 async fn find(config: &SupervisorConfig) -> Result<Supervisors, Attempt> {
-    let dirs = supervisor_dirs::taken(&config.exec_root).map_err(|source| {
-        Attempt::Failed(ConnectError::Connect {
-            path: config.exec_root.clone(),
-            source,
-        })
-    })?;
+    let dirs = directories(&config.exec_root).map_err(Attempt::Failed)?;
     // If the executable cannot be read, starting it fails too and reports the reason.
     let program = FileIdentity::of(&config.binary).ok();
     let (mut current, mut older, mut free) = (None, Vec::new(), None);
@@ -109,6 +157,9 @@ async fn find(config: &SupervisorConfig) -> Result<Supervisors, Attempt> {
             }
         };
         let hello = connected.0.hello;
+        if hello.protocol < OLDEST_PROTOCOL {
+            return Err(dismiss(&connected.0, &dir).await);
+        }
         send_greeting(&connected.0, config).await?;
         if current.is_none() && hello.program.is_some() && hello.program == program {
             current = Some(connected);
@@ -148,11 +199,8 @@ fn lost(error: ClientError) -> Attempt {
     Attempt::Again(ConnectError::Start(error.to_string()))
 }
 
-/// Sends the negotiated protocol version to a supervisor that supports negotiation.
+/// Sends the negotiated protocol version, and the absence limit.
 async fn send_greeting(link: &Link, config: &SupervisorConfig) -> Result<(), Attempt> {
-    if link.hello.protocol == OLDEST_PROTOCOL {
-        return Ok(());
-    }
     let limit = config.absence_limit.as_millis();
     let greet = Request::Greet {
         protocol: link.hello.protocol,
@@ -173,7 +221,7 @@ fn make_exec_root(path: &Path) -> Result<(), ConnectError> {
         })
 }
 
-/// Returns `None` if no supervisor is listening.
+/// Returns `None` if no supervisor is listening. The caller checks whether its protocol is too old.
 pub(super) async fn connect(dir: &Path) -> Result<Option<Connected>, ConnectError> {
     let path = dir.join(SOCKET_NAME);
     let error = |source| ConnectError::Connect {
@@ -318,7 +366,7 @@ pub(super) async fn greet(stream: UnixStream, path: &Path) -> Result<Connected, 
         })) => {
             let newest = newest.unwrap_or(oldest);
             let protocol = newest.min(NEWEST_PROTOCOL);
-            if protocol < oldest.max(OLDEST_PROTOCOL) {
+            if protocol < oldest {
                 return Err(Attempt::Failed(protocol_error(format!(
                     "it supports versions {oldest} to {newest}, this daemon {OLDEST_PROTOCOL} to {NEWEST_PROTOCOL}; \
                      stop its containers with a daemon of its own version"
@@ -343,8 +391,6 @@ mod tests {
     use tokio::io::AsyncWriteExt;
 
     use super::*;
-    use crate::ExecError;
-    use crate::spec::ExecSpec;
 
     async fn check(hello: &str) -> Result<Connected, String> {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
@@ -359,24 +405,31 @@ mod tests {
         let first = r#"{"Hello":{"protocol":1,"pid":7}}"#;
         let (link, _events) = check(first).await.unwrap();
         assert_eq!((link.hello.protocol, link.hello.pid), (1, 7));
-        // An old supervisor would ignore unknown fields, so the request is not sent.
-        let exec = link.start_exec("a", ExecSpec::default()).await;
-        assert!(matches!(exec, Err(ExecError::InvalidSpec(_))), "{exec:?}");
-        // It would close the connection at an unknown request.
-        let (link, _events) = check(r#"{"Hello":{"protocol":1,"newest":5,"pid":7}}"#)
-            .await
-            .unwrap();
-        let older = crate::Supervisor::of(link, Vec::new(), Default::default());
-        let refused = older.hold_of(&["a".into()], Duration::MAX).unwrap_err();
-        assert!(!older.can_hold("a") && refused.to_string().contains("restart it"));
         let later = r#"{"Hello":{"protocol":2,"newest":9,"pid":7,"level":9,"more":[]}}"#;
         let (link, _events) = check(later).await.unwrap();
         assert_eq!(link.hello.protocol, NEWEST_PROTOCOL);
         let too_late = r#"{"Hello":{"protocol":8,"newest":9,"pid":7}}"#;
         let refused = check(too_late).await.unwrap_err();
         assert!(
-            refused.contains("it supports versions 8 to 9, this daemon 1 to 6"),
+            refused.contains("it supports versions 8 to 9, this daemon 6 to 6"),
             "{refused}"
         );
+    }
+
+    #[tokio::test]
+    async fn a_supervisor_that_cannot_be_asked_does_not_count_as_absent() {
+        let exec_root = tempfile::tempdir().unwrap();
+        let found = || unsupported_containers(exec_root.path());
+        assert!(found().await.unwrap().is_empty());
+        let listener = tokio::net::UnixListener::bind(exec_root.path().join(SOCKET_NAME)).unwrap();
+        // The second one closes the connection instead of listing its containers.
+        for hello in ["nonsense", r#"{"Hello":{"protocol":1,"newest":5,"pid":7}}"#] {
+            let answer = async {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                stream.write_u32_le(hello.len() as u32).await.unwrap();
+                stream.write_all(hello.as_bytes()).await.unwrap();
+            };
+            assert!(tokio::join!(found(), answer).0.is_err(), "{hello}");
+        }
     }
 }

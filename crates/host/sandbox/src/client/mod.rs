@@ -32,7 +32,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{OwnedRwLockReadGuard, mpsc};
 
 pub use attach::{Attachment, Input, Output};
-pub use connect::SupervisorConfig;
+pub use connect::{SupervisorConfig, unsupported_containers};
 pub use error::{ClientError, ConnectError, ExecError, StartError};
 pub use exec::ExecHandle;
 pub use holding::Hold;

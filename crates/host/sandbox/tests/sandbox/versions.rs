@@ -1,10 +1,9 @@
-//! Supervisors of two versions side by side. Needs root and /bin/busybox. One test needs the 0.1.0 binary.
+//! Supervisors of two versions side by side. Needs root and /bin/busybox. One test needs released binaries.
 
 use std::path::Path;
-use std::time::Duration;
 
 use crate::common::{Host, config, output};
-use sandbox::{ContainerSpec, StopRule, Supervisor, SupervisorConfig};
+use sandbox::{ContainerSpec, Supervisor, SupervisorConfig, unsupported_containers};
 use test_support::eventually;
 
 const EXITS_ON_TERM: &str =
@@ -142,65 +141,35 @@ pub(crate) async fn released_supervisor(binary: &Path, exec_root: &Path) -> Kill
 }
 
 #[tokio::test]
-async fn a_supervisor_of_the_first_release_is_supported() {
-    let Some(released) = test_support::released("0.1.0") else {
-        return;
-    };
-    let mut host = Host::new().await;
-    host.supervisor.shutdown().await.unwrap();
-    let first_one = host.supervisor.pid();
-    eventually("the supervisor exits", || !is_running(first_one)).await;
-    let old = released_supervisor(&released, &host.exec_root()).await;
-    let old_pid = i32::try_from(old.0.id()).unwrap();
-    let connected = Supervisor::connect(&host.exec_root()).await.unwrap();
-    let (old_client, events) = connected.expect("the old supervisor answers");
-    let (task, other) = (host.shell(EXITS_ON_TERM), host.shell(EXITS_ON_TERM));
-    for spec in [&task, &other] {
-        old_client.start(spec.clone()).await.unwrap();
-        eventually("the trap is set", || output(spec) == "ready\n").await;
+async fn a_supervisor_below_the_oldest_protocol_is_replaced_only_without_containers() {
+    for version in ["0.1.0", "0.3.0"] {
+        let Some(released) = test_support::released(version) else {
+            return;
+        };
+        let mut host = Host::new().await;
+        host.supervisor.shutdown().await.unwrap();
+        let own = host.supervisor.pid();
+        eventually("the supervisor exits", || !is_running(own)).await;
+        let (exec_root, config) = (host.exec_root(), config(host.directory.path()));
+        let old = released_supervisor(&released, &exec_root).await;
+        let old_pid = i32::try_from(old.0.id()).unwrap();
+        let connected = Supervisor::connect(&exec_root).await.unwrap();
+        let (old_client, mut events) = connected.expect("the old supervisor answers");
+        let spec = host.shell(EXITS_ON_TERM);
+        let pid = old_client.start(spec.clone()).await.unwrap().pid;
+        eventually("the trap is set", || output(&spec) == "ready\n").await;
+
+        let found = unsupported_containers(&exec_root).await.unwrap();
+        assert_eq!(found, std::slice::from_ref(&spec.id));
+        let refused = Supervisor::connect_or_start(&config).await.unwrap_err();
+        assert!(refused.to_string().contains("6 or later"), "{refused}");
+        assert!(is_running(pid) && is_running(old_pid));
+
+        old_client.signal(&spec.id, libc::SIGTERM).await.unwrap();
+        test_support::in_time("the exit", events.recv()).await;
+        assert!(unsupported_containers(&exec_root).await.unwrap().is_empty());
+        host.reconnect_with(&config).await;
+        eventually("the old supervisor exits", || !is_running(old_pid)).await;
+        assert_eq!(host.exit(&spec.id).await.exit_code, 5);
     }
-    drop((old_client, events));
-
-    let mut config = config(host.directory.path());
-    config.absence_limit = Duration::from_secs(1);
-    host.reconnect_with(&config).await;
-    let second = host.supervisor.pid();
-    assert_ne!(second, old_pid);
-    let held = host.supervisor.list().await.unwrap();
-    let rules = held.into_iter().map(|state| (state, StopRule::default()));
-    host.supervisor.watch_over(rules.collect()).await.unwrap();
-
-    // Upgrade again before any start. The containers that the second supervisor watches do not keep it running.
-    config.binary = upgraded(&host).binary;
-    host.reconnect_with(&config).await;
-    assert!(![old_pid, second].contains(&host.supervisor.pid()));
-    eventually("the second one exits", || !is_running(second)).await;
-    let new = host.shell(EXITS_ON_TERM);
-    start(&host, &new).await;
-    let held = host.supervisor.list().await.unwrap();
-    assert_eq!(held.len(), 3, "{held:?}");
-    assert_eq!(host.exec(&task, "echo here").await, (0, "here\n".into()));
-
-    // The old supervisor cannot stop containers on its own, so the new one does.
-    let rule = |id: &str| StopRule {
-        replaced: id == task.id,
-        ..StopRule::default()
-    };
-    let rules = held.into_iter().map(|state| {
-        let rule = rule(&state.id);
-        (state, rule)
-    });
-    host.supervisor.watch_over(rules.collect()).await.unwrap();
-    host.disconnect();
-    eventually("the task is stopped", || output(&task) == "ready\nasked\n").await;
-    host.reconnect_with(&config).await;
-    assert_eq!(host.exit(&task.id).await.exit_code, 5);
-    assert_eq!(output(&other), "ready\n");
-    host.supervisor.acknowledge(&task.id, 1).await.unwrap();
-    host.supervisor.kill_all(&other.id).await.unwrap();
-    host.exit(&other.id).await;
-    host.supervisor.acknowledge(&other.id, 1).await.unwrap();
-    eventually("the old supervisor exits", || !is_running(old_pid)).await;
-    host.supervisor.kill_all(&new.id).await.unwrap();
-    host.exit(&new.id).await;
 }

@@ -32,6 +32,8 @@ use volume_fs::outbox::{List, Order, Replication};
 use volume_fs::{Server, Status};
 
 pub(crate) const SERVED: &str = "served";
+/// The directory of all servers, in the exec root.
+const SERVERS: &str = "volumes";
 const TRACKED: &str = "tracked";
 const STARTED_WITHOUT: &str = "its containers were started without sync: stop all of them at once, for example by scaling their services to 0";
 const REMAPPED: &str = "sync does not work with userns-remap: remove one of the two";
@@ -66,7 +68,7 @@ type Obstacles = BTreeMap<String, String>;
 
 impl Servers {
     pub(crate) fn new(exec_root: &Path) -> Servers {
-        let directory = exec_root.join("volumes");
+        let directory = exec_root.join(SERVERS);
         // This removes the directories of servers that are not mounted. An exec root on a disk keeps them through a reboot, and
         // what is written there would reach no volume.
         for server in entries(&directory)
@@ -86,6 +88,28 @@ impl Servers {
             sizes: Mutex::default(),
             untracked: Mutex::default(),
         }
+    }
+
+    /// The volumes whose running servers are too old for this daemon, sorted. This blocks, and changes nothing.
+    pub(crate) fn unsupported(exec_root: &Path) -> io::Result<Vec<String>> {
+        let failed = |path: &Path, error: io::Error| {
+            io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+        };
+        // A running daemon may remove a directory meanwhile.
+        let list = |directory: &Path| match fs::read_dir(directory) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            listed => (listed.and_then(Iterator::collect::<io::Result<Vec<_>>>))
+                .map_err(|error| failed(directory, error)),
+        };
+        let mut names = BTreeSet::new();
+        for volume in list(&exec_root.join(SERVERS))? {
+            for server in list(&volume.path())?.iter().map(|it| Server(it.path())) {
+                if (server.is_unsupported()).map_err(|error| failed(&server.0, error))? {
+                    names.insert(volume.file_name().to_string_lossy().into_owned());
+                }
+            }
+        }
+        Ok(Vec::from_iter(names))
     }
 }
 
