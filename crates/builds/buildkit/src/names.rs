@@ -59,8 +59,7 @@ pub const SESSION_ID: &str = "x-docker-expose-session-uuid";
 pub const SESSION_KEY: &str = "x-docker-expose-session-sharedkey";
 /// Header of `POST /session`, once for each method that is offered.
 pub const SESSION_METHOD: &str = "x-docker-expose-session-grpc-method";
-/// An attribute of the frontend, and a Starling extension: the stack whose deploy the build is part of. Older daemons
-/// ignore it there, but would refuse it on an output.
+/// An attribute of the frontend, and a Starling extension: the stack whose deploy the build is part of.
 pub const STACK: &str = "starling.stack";
 /// The type of the error detail that contains the Dockerfile and the affected lines.
 pub const SOURCE_DETAIL: &str = "github.com/moby/buildkit/errdefs.Source+json";

@@ -79,13 +79,9 @@ pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
         .iter()
         .map(|state| (state.id.as_str(), state))
         .collect();
-    let mut running = Vec::new();
     let mut work = Vec::new();
     for view in known {
         let held = held.remove(view.record.id.as_str());
-        if let Some(state) = held.filter(|state| state.status == Status::Running) {
-            running.push((state.clone(), stop_rule(&view.record)));
-        }
         work.push(adopt_one(engine, view, held));
     }
     // Run concurrently: each exit waits for the disk.
@@ -103,8 +99,7 @@ pub(crate) async fn adopt(engine: &Engine) -> Result<(), sandbox::ClientError> {
             Status::Running | Status::Starting => supervisor.kill_all(id).await?,
         }
     }
-    engine.adopt_execs().await?;
-    supervisor.watch_over(running).await
+    engine.adopt_execs().await
 }
 
 async fn adopt_one(engine: &Engine, known: ContainerView, held: Option<&ContainerState>) {

@@ -14,18 +14,15 @@ use crate::identity::FileIdentity;
 use crate::lease::{Fencing, VolumeLease};
 use crate::spec::{ContainerSpec, ExecSpec};
 use crate::state::{ContainerState, ExecResult, Exit, HoldEnd};
-use crate::stopping::StopRule;
 use crate::streams::{Process, Session, SessionState, TerminalSize, Wanted};
 
 /// The oldest supported protocol version, which dates from 0.4.0.
 pub(crate) const OLDEST_PROTOCOL: u32 = 6;
 /// The newest supported protocol version.
 pub(crate) const NEWEST_PROTOCOL: u32 = 6;
-/// The level of exec features that the supervisor supports, or 0 if it reports none. Container specs need no level,
-/// because containers are only started under a supervisor that runs the daemon's own executable.
+/// The level of exec features that the supervisor supports. Container specs need no level, because containers
+/// are only started under a supervisor that runs the daemon's own executable.
 pub(crate) const FEATURE_LEVEL: u32 = 2;
-/// The first level that has execs.
-pub(crate) const EXEC_LEVEL: u32 = 1;
 /// The first level (0.8.0) at which [`Request::KillExec`] hides the killed processes from the container's process 1.
 pub(crate) const REAPER_LEVEL: u32 = 2;
 /// The maximum frame size, 32 MiB, which keeps a broken peer from causing unbounded allocation. It fits a spec with
@@ -59,7 +56,6 @@ pub(crate) enum Request {
     /// Does not affect a later run.
     Acknowledge {
         id: String,
-        #[serde(default = "crate::state::first_run")]
         run: u64,
     },
     /// The reply is [`Reply::NotYet`] until all processes are frozen.
@@ -92,7 +88,6 @@ pub(crate) enum Request {
         id: String,
         exec: Box<ExecSpec>,
         /// Without a session, the process is killed when this connection closes.
-        #[serde(default)]
         session: Option<Session>,
     },
     /// Lists the running sessions and the most recently exited ones.
@@ -125,15 +120,14 @@ pub(crate) enum Request {
     Leave,
     /// The host is shutting down: stops all containers, each by its rule, and rejects further starts.
     StopAll,
-    /// Makes this supervisor stop the containers of an older one that cannot do so itself. Replaces the previous list.
-    Watch(Vec<WatchedContainer>),
+    /// Has no effect. A daemon of 0.7.0 sends it, with an empty list, whenever it has adopted containers.
+    Watch(Vec<()>),
     /// Holds a copy of this client descriptor for the next daemon.
     Keep {
         name: String,
         descriptor: i32,
         /// Whether the supervisor accepts and immediately closes every connection to this listening socket, which shows
         /// other nodes that it is alive.
-        #[serde(default)]
         answered: bool,
     },
     /// Like `Keep`, for a daemon's listener. While no daemon is connected, connections are accepted and closed.
@@ -154,16 +148,6 @@ pub(crate) enum Request {
 pub(crate) struct Target {
     pub(crate) container: String,
     pub(crate) process: Process,
-}
-
-/// A container of another supervisor.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WatchedContainer {
-    pub(crate) id: String,
-    pub(crate) pid: i32,
-    pub(crate) start_time: u64,
-    pub(crate) cgroup: String,
-    pub(crate) stop: StopRule,
 }
 
 /// Supervisor to daemon.
@@ -324,6 +308,12 @@ mod tests {
     fn a_frame_above_the_limit_is_refused() {
         let header = u32::try_from(MAX_FRAME + 1).unwrap().to_le_bytes();
         assert!(matches!(body_length(header), Err(FrameError::TooLong(n)) if n == MAX_FRAME + 1));
+    }
+
+    #[test]
+    fn the_empty_watch_list_of_0_7_0_is_understood() {
+        let frame = serde_json::from_str::<RequestFrame>(r#"{"seq":1,"request":{"Watch":[]}}"#);
+        assert!(matches!(frame.unwrap().request, Request::Watch(_)));
     }
 
     #[test]

@@ -27,7 +27,6 @@ pub struct ContainerSpec {
     /// The container's ID: 64 hexadecimal digits. It is also the name of its cgroups.
     pub id: String,
     /// The run number, starting at 1. A later run replaces one that has exited.
-    #[serde(default = "crate::state::first_run")]
     pub run: u64,
     /// The root filesystem.
     pub rootfs: Rootfs,

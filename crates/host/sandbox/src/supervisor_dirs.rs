@@ -1,5 +1,5 @@
-//! The supervisors' directories. The first supervisor uses the exec root itself, as in Starling's first version. Those
-//! started while it still has containers use `supervisors/N`. Each directory has its own lock, socket and records.
+//! The supervisors' directories. The first supervisor uses the exec root itself. Those started while it still has
+//! containers use `supervisors/N`. Each directory has its own lock, socket and records.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -175,12 +175,7 @@ struct Unanswered {
 }
 
 /// Queues all names, content and metadata that the standby of a session lacks. The session must have a [`Listing`].
-pub(crate) fn run(
-    volume: &Volume,
-    session: u64,
-    earlier: Option<u64>,
-    takes_estimate: bool,
-) -> Result<()> {
+pub(crate) fn run(volume: &Volume, session: u64, earlier: Option<u64>) -> Result<()> {
     let ran = CatchUp {
         volume,
         session,
@@ -188,7 +183,7 @@ pub(crate) fn run(
         connection: 0,
         unanswered: VecDeque::new(),
     }
-    .run(takes_estimate);
+    .run();
     // After a cancellation, the record of missed changes stays, because the session that has replaced this one may need it.
     if ran != Err(Errno::CANCELED) {
         (lock(&volume.streams).missed).retain(|id, _| Some(*id) != earlier);
@@ -205,14 +200,12 @@ pub(crate) fn run(
 }
 
 impl CatchUp<'_> {
-    fn run(&mut self, takes_estimate: bool) -> Result<()> {
+    fn run(&mut self) -> Result<()> {
         let (volume, session) = (self.volume, self.session);
         let Listing {
             known: all, bytes, ..
         } = self.send_names()?;
-        if takes_estimate {
-            volume.send(Some(session), &Record::Estimate(bytes));
-        }
+        volume.send(Some(session), &Record::Estimate(bytes));
         all.iter().try_for_each(|id| self.compare(*id))?;
         let last = self.unanswered.back().map_or(0, |it| it.number);
         self.wait(|queue| queue.has_passed(last))?;

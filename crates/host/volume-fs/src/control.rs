@@ -61,24 +61,18 @@ pub struct Status {
     /// Whether a writer has been waiting for seconds.
     pub is_stalled: bool,
     /// Whether a writer has been waiting for longer than the removal of a standby takes.
-    #[serde(default)]
     pub holds_writers: bool,
-    /// The number of changes that the server has made to the directory. Servers of 0.5.0 send neither this nor the fields
-    /// below.
-    #[serde(default)]
-    pub changes: Option<u64>,
-    /// Whether the server answers [`Server::changes`].
-    #[serde(default)]
+    /// The number of changes that the server has made to the directory.
+    pub changes: u64,
+    /// Always true. Without it, a daemon of 0.7.0 would not call [`Server::changes`].
     pub tracks_blocks: bool,
     /// Whether a standby is far slower than the primary's disk.
-    #[serde(default)]
     pub has_slow_standby: bool,
-    /// Whether changes have waited for standbys during most of the last minutes.
+    /// Whether changes have waited for standbys during most of the last minutes. Servers of 0.6.0 do not send it.
     #[serde(default)]
     pub mostly_waits: bool,
     /// How long the writers have waited, and for what.
-    #[serde(default)]
-    pub waits: Option<Waits>,
+    pub waits: Waits,
 }
 
 /// Totals of commits and of waiting times since a server's start.

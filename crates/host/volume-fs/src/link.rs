@@ -4,7 +4,7 @@ use crate::catch_up::{self, Listing};
 use crate::compare;
 use crate::outbox::{Outbox, Queue};
 use crate::volume::Volume;
-use crate::wire::{self, Answer, Hello, Record, Revision};
+use crate::wire::{self, Answer, Hello, Record};
 use isolation::lock;
 use rustix::io::Errno;
 use std::io::{self, BufReader, BufWriter, Write};
@@ -41,7 +41,7 @@ pub(crate) fn serve(
     mut socket: &UnixStream,
     report: impl FnOnce(Errno) + Send + 'static,
 ) -> io::Result<()> {
-    let (hello, revision) = wire::read_greeting::<Hello>(&mut socket)?;
+    let hello = wire::read_greeting::<Hello>(&mut socket)?;
     if hello.version != wire::VERSION {
         return Err(wire::invalid("it has another version"));
     }
@@ -58,7 +58,7 @@ pub(crate) fn serve(
     });
     let (session, connection) = match resumed {
         Some(resumed) => resumed,
-        None => (begin(volume, standby, &hello, revision, report)?, 0),
+        None => (begin(volume, standby, &hello, report)?, 0),
     };
     socket.write_all(&wire::greeting(&session))?;
     let link = Link {
@@ -78,7 +78,6 @@ fn begin(
     volume: &Arc<Volume>,
     standby: &str,
     hello: &Hello,
-    revision: Revision,
     report: impl FnOnce(Errno) + Send + 'static,
 ) -> io::Result<u64> {
     let (session, mut editor) = (crate::process::random()?, volume.edit());
@@ -87,17 +86,14 @@ fn begin(
     queue.ok_or(Errno::ACCESS)?;
     let earlier = hello.session.filter(|earlier| {
         let missed = streams.missed.get(earlier);
-        revision.knows_keep() && missed.is_some_and(|it| it.standby == standby && it.covers(hello))
+        missed.is_some_and(|it| it.standby == standby && it.covers(hello))
     });
     (streams.missed).retain(|id, missed| missed.standby != standby || Some(*id) == earlier);
     drop(streams);
     let listing = Listing::begin(volume, &mut editor.files.tree, session)?;
     editor.files.listings.push(listing);
     let volume = Arc::clone(volume);
-    let takes_estimate = revision.knows_comparisons();
-    std::thread::spawn(move || {
-        catch_up::run(&volume, session, earlier, takes_estimate).map_err(report)
-    });
+    std::thread::spawn(move || catch_up::run(&volume, session, earlier).map_err(report));
     Ok(session)
 }
 

@@ -26,7 +26,6 @@ use crate::link::{BUFFER, PING};
 use crate::pool::Pool;
 use crate::tree;
 use crate::wire::{self, Answer, Comparison, Hello, Record};
-use comparisons::Wanted;
 use isolation::lock;
 use session::{Session, Unsynced};
 use std::io::{self, BufReader, Write};
@@ -201,14 +200,14 @@ impl Replica {
             session: self.session.as_ref().map(|it| it.id),
             applied: self.session.as_ref().map_or(0, |it| it.applied),
         };
-        let Ok((id, revision)) = socket
-            .write_all(&wire::greeting(&hello))
-            .and_then(|()| wire::read_greeting::<u64>(&mut input))
-        else {
-            return Ok(());
+        let greeted = (socket.write_all(&wire::greeting(&hello)))
+            .and_then(|()| wire::read_greeting::<u64>(&mut input));
+        let id = match greeted {
+            Ok(id) => id,
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(error),
+            Err(_) => return Ok(()),
         };
-        let compares = revision.knows_comparisons();
-        let ticket = self.comparisons.connected(compares);
+        let ticket = self.comparisons.last_ticket();
         let mut session = match self.session.take() {
             Some(session) if session.id == id => session,
             earlier => Session::begin(id, &self.paths, similar, earlier, ticket)?,
@@ -225,22 +224,12 @@ impl Replica {
                 answered = Instant::now();
             }
             session.patrol()?;
-            match self.comparisons.heard() {
-                _ if session.rebuild.is_some() => {}
-                wanted if compares && asked.replace(wanted) != Some(wanted) => {
-                    answers.send(&Answer::Wants(wanted.map(|wanted| Comparison {
-                        ticket: wanted.ticket,
-                        is_urgent: wanted.urgency > Urgency::Background,
-                    })));
-                }
-                // This server knows no comparisons. Dropping the session makes the standby catch up, which compares everything
-                // too.
-                Some(Wanted {
-                    urgency: Urgency::Required,
-                    ..
-                }) if !compares => return Ok(()),
-                Some(Wanted { ticket, .. }) if !compares => self.comparisons.end(ticket, Ok(())),
-                _ => {}
+            let wanted = self.comparisons.heard();
+            if session.rebuild.is_none() && asked.replace(wanted) != Some(wanted) {
+                answers.send(&Answer::Wants(wanted.map(|wanted| Comparison {
+                    ticket: wanted.ticket,
+                    is_urgent: wanted.urgency > Urgency::Background,
+                })));
             }
         }
         self.session = Some(session);

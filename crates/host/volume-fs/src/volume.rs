@@ -253,14 +253,14 @@ impl Volume {
             request,
             is_stalled: longest > STALL,
             holds_writers: longest > HOLD,
-            changes: Some(streams.changes),
+            changes: streams.changes,
             tracks_blocks: true,
             has_slow_standby,
             mostly_waits: streams.share.is_most(now),
-            waits: Some(Waits {
+            waits: Waits {
                 standby: streams.waits.standby + waited(&streams.waiters, now),
                 ..streams.waits
-            }),
+            },
         }
     }
 

@@ -9,8 +9,10 @@ use serde_bytes::Bytes;
 use std::io::{self, Read};
 
 pub(crate) const VERSION: u32 = 1;
-/// This side's revision. It is appended to the first frame, where 0.5.0 ignores it.
-const REVISION: Revision = Revision(2);
+/// Says which of the added variants this side knows. It is appended to the first frame.
+const REVISION: u8 = 2;
+/// The oldest revision of the other side that is supported. It dates from 0.6.0.
+const OLDEST_REVISION: u8 = 2;
 /// The most bytes of one write or comparison: the most that the kernel sends by default.
 pub(crate) const CHUNK: u64 = 1 << 20;
 /// The bytes that are compared as one.
@@ -28,21 +30,6 @@ pub(crate) const UNPLACED: Id = 0;
 pub(crate) type Hash = [u8; 16];
 /// Seconds since 1970, and nanoseconds.
 pub(crate) type Time = (i64, u32);
-
-/// Says which of the added variants a side knows.
-#[derive(Clone, Copy, Debug, Serialize)]
-pub(crate) struct Revision(u8);
-
-impl Revision {
-    /// Whether the side knows the records of comparisons, and [`Record::Estimate`].
-    pub(crate) fn knows_comparisons(self) -> bool {
-        self.0 >= 1
-    }
-
-    pub(crate) fn knows_keep(self) -> bool {
-        self.0 >= 2
-    }
-}
 
 /// An entry of a directory: the directory's ID, and the name.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -220,13 +207,18 @@ pub(crate) fn greeting(value: &impl Serialize) -> Vec<u8> {
     frame(&(value, REVISION))
 }
 
-pub(crate) fn read_greeting<T: DeserializeOwned>(
-    from: &mut impl Read,
-) -> io::Result<(T, Revision)> {
+/// Fails with [`io::ErrorKind::Unsupported`] if the other side is too old. Only a server can be, because it outlives upgrades.
+pub(crate) fn read_greeting<T: DeserializeOwned>(from: &mut impl Read) -> io::Result<T> {
     let mut buffer = Vec::new();
     let frame = read_frame(from, &mut buffer)?;
     let (value, revision) = postcard::take_from_bytes(frame).map_err(invalid)?;
-    Ok((value, Revision(revision.first().copied().unwrap_or(0))))
+    if revision.first().is_none_or(|it| *it < OLDEST_REVISION) {
+        return Err(io::Error::new(
+            io::ErrorKind::Unsupported,
+            "the volume's server on the primary is from before 0.6.0: stop all containers of the volume at once, and start them again",
+        ));
+    }
+    Ok(value)
 }
 
 /// The value of a [`frame`].

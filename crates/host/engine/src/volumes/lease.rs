@@ -124,7 +124,7 @@ impl Engine {
     ///
     /// # Errors
     /// When the supervisor or the disk fails, or killed writers do not exit. For [`Lease::Until`], also when the volume
-    /// is missing ([`ErrorKind::NotFound`]), or an earlier version started a writer ([`ErrorKind::Unsupported`]).
+    /// is missing ([`ErrorKind::NotFound`]).
     pub fn set_lease(&self, volume: &str, lease: Lease) -> BoxFuture<'static, io::Result<()>> {
         let (engine, name) = (self.clone(), volume.to_owned());
         Box::pin(async move {
@@ -186,7 +186,6 @@ impl Engine {
         match known {
             Some(Lease::Until(earlier)) if found.is_leased => until = until.max(earlier),
             _ => {
-                self.check_supervisors(name)?;
                 // Any known lease is forgotten first. It may be that of an earlier volume of this name, and the marker would
                 // make it valid again.
                 leases.record(name, None).await;
@@ -199,19 +198,6 @@ impl Engine {
             .set_lease(&lease)
             .await
             .map_err(io::Error::other)
-    }
-
-    fn check_supervisors(&self, name: &str) -> io::Result<()> {
-        for writer in self.writers_of(&[name.into()]) {
-            if writer.phase() == Phase::Running && !self.supervisor().can_fence(&writer.id) {
-                let text = format!(
-                    "container {} writes to volume {name}, and was started by an earlier version of Starling, which cannot enforce a lease: restart it (for a service, use service update --force)",
-                    writer.record().config.name
-                );
-                return Err(io::Error::new(ErrorKind::Unsupported, text));
-            }
-        }
-        Ok(())
     }
 
     async fn lift_lease(&self, name: &str) -> io::Result<()> {
@@ -236,8 +222,7 @@ impl Engine {
             .revoke_lease(name)
             .await
             .map_err(io::Error::other)?;
-        // The daemon kills the writers too. That waits for starts in progress to fail, cancels restarts by policy, and reaches
-        // the containers of older supervisors.
+        // The daemon kills the writers too. That waits for starts in progress to fail, and cancels restarts by policy.
         let mut writers = self.0.all();
         writers.retain(|it| self.written_by(it).contains(name));
         let kills = join_all(writers.iter().map(|it| self.kill_writer(it))).await;

@@ -26,6 +26,7 @@ use crate::clock;
 use crate::container::Container;
 use crate::contents::{FilesError, refuse_device};
 use crate::engine::Engine;
+use crate::record::Phase;
 use area::{Area, Owner};
 use copier::Copier;
 use futures_util::future::BoxFuture;
@@ -123,13 +124,10 @@ impl Engine {
         })
     }
 
-    fn check_snapshot(&self, volumes: &[String], stops: bool) -> Result<(), FilesError> {
+    fn check_snapshot(&self, volumes: &[String]) -> Result<(), FilesError> {
         for name in volumes {
             refuse_device(&self.volume(name)?.volume)?;
             self.0.volumes.check_no_upload(name)?;
-        }
-        if !stops {
-            self.check_pausable(&self.writers_of(volumes))?;
         }
         Ok(())
     }
@@ -143,7 +141,7 @@ impl Engine {
     ) -> Result<PreparedSnapshot, FilesError> {
         // The names are sorted, so that all snapshots lock the volumes' gates in the same order.
         let volumes = Vec::from_iter(baselines.keys().cloned());
-        self.check_snapshot(&volumes, options.stop)?;
+        self.check_snapshot(&volumes)?;
         let host = self.clone();
         let area =
             isolation::blocking::<_, FilesError>(move || Ok(Area::create(host, work)?)).await?;
@@ -214,14 +212,15 @@ impl PreparedSnapshot {
         let (engine, limit) = (self.engine.clone(), self.options.max_pause);
         let gates = engine.close_gates(&self.volumes).await?;
         let writers = engine.writers_of(&self.volumes);
-        let ids = engine.check_pausable(&writers)?;
+        let running = writers.iter().filter(|it| it.phase() == Phase::Running);
+        let ids = Vec::from_iter(running.map(|it| it.id.clone()));
         if ids.is_empty() {
             return Ok((self.last_pass(None, Held::default()).await?, Duration::ZERO));
         }
         let is_incremental = self.copiers.iter().all(Copier::is_incremental);
         let probes = Probes::suspend(writers);
         let hold = engine.0.supervisor().hold_of(&ids, limit);
-        let (hold, begun) = (hold.map_err(not_paused)?, Instant::now());
+        let begun = Instant::now();
         let held = tokio::select! {
             end = hold.freeze() => match end.map_err(not_paused)? {
                 Some(end) => return Err(pauses::never_still(end, limit)),

@@ -103,15 +103,11 @@ impl Host {
 
     /// Opens the engine, or reopens it after [`Host::close`].
     pub(crate) async fn open(&mut self) {
-        self.open_with(crate::SUPERVISOR.into()).await;
-    }
-
-    pub(crate) async fn open_with(&mut self, supervisor_binary: PathBuf) {
         let config = EngineConfig {
             networks: Default::default(),
             data_root: self.directory.path().join("data"),
             exec_root: self.exec_root(),
-            supervisor_binary,
+            supervisor_binary: crate::SUPERVISOR.into(),
             cgroup_parent: self.cgroup_parent.clone(),
             prefer_offline_images: self.offline,
             defaults: ContainerDefaults::default(),

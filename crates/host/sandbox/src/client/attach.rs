@@ -79,7 +79,7 @@ impl Supervisor {
         process: Process,
         wanted: Wanted,
     ) -> Result<Attachment, ClientError> {
-        let link = self.modern_link_of(container)?.clone();
+        let link = self.link_of(container).clone();
         let failed = |error: io::Error| ClientError::Unsendable(error.to_string());
         let (ours, theirs) = UnixStream::pair().map_err(failed)?;
         let target = Target {
@@ -116,7 +116,7 @@ impl Supervisor {
         process: Process,
         size: TerminalSize,
     ) -> Result<(), ClientError> {
-        let link = self.modern_link_of(container)?;
+        let link = self.link_of(container);
         let target = Target {
             container: container.into(),
             process,

@@ -8,14 +8,10 @@ use super::error::{exec_error, unexpected};
 use super::link::{Link, lock};
 use super::{ClientError, ExecError, Supervisor};
 use crate::ending::Ending;
-use crate::protocol::{EXEC_LEVEL, REAPER_LEVEL, Reply, Request};
+use crate::protocol::{REAPER_LEVEL, Reply, Request};
 use crate::spec::ExecSpec;
 use crate::state::ExecResult;
 use crate::sys;
-
-/// The error for an exec under an older supervisor, which would ignore the fields that it does not know.
-const TOO_OLD: &str = "this container was started by an earlier version of Starling, whose supervisor cannot run commands in it: \
-     restart it (for a service, use service update --force)";
 
 /// A process executed in a container. Dropping the handle kills the process if it is still running.
 #[derive(Debug)]
@@ -126,9 +122,6 @@ impl Link {
         container_id: &str,
         spec: ExecSpec,
     ) -> Result<ExecHandle, ExecError> {
-        if self.hello.level < EXEC_LEVEL {
-            return Err(ExecError::InvalidSpec(TOO_OLD.into()));
-        }
         let seq = self.next_seq();
         let (sender, receiver) = oneshot::channel();
         lock(&self.execs)

@@ -15,7 +15,7 @@ impl Supervisor {
     /// Freezes all of a container's processes and returns once they are frozen. The stop signal, SIGKILL and
     /// [`Supervisor::kill_all`] thaw the container; other signals stay pending.
     pub async fn freeze(&self, id: &str) -> Result<(), ClientError> {
-        let link = self.modern_link_of(id)?;
+        let link = self.link_of(id);
         let begun = Instant::now();
         while begun.elapsed() < FREEZE_LIMIT {
             match link.request(Request::Freeze { id: id.into() }).await? {
@@ -33,6 +33,6 @@ impl Supervisor {
     /// Resumes a frozen container. Succeeds if it is not frozen.
     pub async fn thaw(&self, id: &str) -> Result<(), ClientError> {
         let request = Request::Thaw { id: id.into() };
-        self.modern_link_of(id)?.done(request).await
+        self.link_of(id).done(request).await
     }
 }

@@ -9,9 +9,6 @@ use super::link::Link;
 use crate::protocol::{Reply, Request};
 use crate::state::HoldEnd;
 
-/// The first protocol version that supports holds.
-const HOLDS_PROTOCOL: u32 = 6;
-
 /// Containers that are frozen together. Dropping it thaws them, except those that are paused.
 #[derive(Debug)]
 pub struct Hold {
@@ -28,16 +25,11 @@ struct Part {
 }
 
 impl Supervisor {
-    /// Whether the container's supervisor supports holds. That of an earlier version does not.
-    pub fn can_hold(&self, id: &str) -> bool {
-        self.link_of(id).hello.protocol >= HOLDS_PROTOCOL
-    }
-
     /// Describes a hold of at most `limit`, which begins with [`Hold::freeze`].
-    pub fn hold_of(&self, ids: &[String], limit: Duration) -> Result<Hold, ClientError> {
+    pub fn hold_of(&self, ids: &[String], limit: Duration) -> Hold {
         let mut parts = Vec::<Part>::new();
         for id in ids {
-            let link = self.link_since(HOLDS_PROTOCOL, id)?;
+            let link = self.link_of(id);
             let is_same = |part: &&mut Part| part.link.hello.pid == link.hello.pid;
             match parts.iter_mut().find(is_same) {
                 Some(part) => part.ids.push(id.clone()),
@@ -48,7 +40,7 @@ impl Supervisor {
                 }),
             }
         }
-        Ok(Hold { parts, limit })
+        Hold { parts, limit }
     }
 }
 

@@ -7,11 +7,7 @@ use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open}
 
 use super::Supervisor;
 use super::error::{ClientError, unexpected};
-use super::link::Link;
 use crate::protocol::{Reply, Request};
-
-/// The first protocol version in which supervisors hold sockets.
-const KEEP_SOCKETS_PROTOCOL: u32 = 3;
 
 impl Supervisor {
     /// Makes the supervisor hold a copy of a socket under a name, until it is forgotten or no supervisor is left.
@@ -62,7 +58,7 @@ impl Supervisor {
     /// Like [`Supervisor::kept`], for the names that start with `prefix`.
     pub async fn kept_under(&self, prefix: &str) -> Result<Vec<(String, OwnedFd)>, ClientError> {
         let mut kept = Vec::new();
-        for link in self.holding() {
+        for link in self.links() {
             let list = match link.request(Request::Kept).await? {
                 Ok(Reply::Kept(list)) => list,
                 other => return Err(unexpected(other)),
@@ -92,12 +88,6 @@ impl Supervisor {
     pub async fn forget(&self, name: &str) -> Result<(), ClientError> {
         let name = name.to_owned();
         self.0.current.done(Request::Forget { name }).await
-    }
-
-    fn holding(&self) -> impl Iterator<Item = &Link> {
-        let older = self.0.older_supervisors().map(|older| &older.link);
-        let all = older.chain([&self.0.current]);
-        all.filter(|link| link.hello.protocol >= KEEP_SOCKETS_PROTOCOL)
     }
 }
 

@@ -5,24 +5,16 @@ use super::error::ClientError;
 use crate::lease::VolumeLease;
 use crate::protocol::Request;
 
-/// The first protocol version that supports leases.
-const LEASES_PROTOCOL: u32 = 6;
-
 impl Supervisor {
-    /// Whether the container's supervisor enforces leases. That of an earlier version does not.
-    pub fn can_fence(&self, id: &str) -> bool {
-        self.link_of(id).hello.protocol >= LEASES_PROTOCOL
-    }
-
     /// Sets, extends or removes the deadline of the volume's writers, including those whose start has been sent.
     pub async fn set_lease(&self, lease: &VolumeLease) -> Result<(), ClientError> {
         let request = || Request::Lease(lease.clone());
-        self.tell_all_since(LEASES_PROTOCOL, request).await
+        self.tell_all(request).await
     }
 
     /// Kills the writers of every volume that had this name, without letting frozen ones run.
     pub async fn revoke_lease(&self, name: &str) -> Result<(), ClientError> {
         let request = || Request::Revoke { name: name.into() };
-        self.tell_all_since(LEASES_PROTOCOL, request).await
+        self.tell_all(request).await
     }
 }

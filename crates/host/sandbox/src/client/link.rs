@@ -48,7 +48,7 @@ pub(super) struct Hello {
     /// The newest protocol version that both sides support.
     pub(super) protocol: u32,
     pub(super) level: u32,
-    /// The supervisor's executable. The earliest versions did not report it.
+    /// The supervisor's executable. `None` if it could not tell.
     pub(super) program: Option<FileIdentity>,
 }
 

@@ -39,15 +39,9 @@ pub use holding::Hold;
 
 use link::{Events, Link};
 
-use crate::protocol::{Request, WatchedContainer};
+use crate::protocol::Request;
 use crate::spec::ContainerSpec;
 use crate::state::{ContainerState, Event};
-use crate::stopping::StopRule;
-
-/// The first protocol version in which supervisors stop containers on their own.
-const AUTONOMOUS_STOP_PROTOCOL: u32 = 2;
-/// The first protocol version that supports pausing and streams.
-const STREAMS_PROTOCOL: u32 = 4;
 
 /// A container whose command has been executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,51 +189,13 @@ impl Supervisor {
     /// Announces that this daemon is exiting. Containers that are rescheduled elsewhere are stopped unless a daemon
     /// connects within [`SupervisorConfig::absence_limit`].
     pub async fn leave(&self) -> Result<(), ClientError> {
-        self.tell_all_since(AUTONOMOUS_STOP_PROTOCOL, || Request::Leave)
-            .await
+        self.tell_all(|| Request::Leave).await
     }
 
-    /// Stops every container by its own [`StopRule`] for a host shutdown, and rejects further starts. Returns once the
-    /// supervisors have accepted the request. Exits are reported as usual.
+    /// Stops every container by its own [`StopRule`](crate::StopRule) for a host shutdown, and rejects further starts.
+    /// Returns once the supervisors have accepted the request. Exits are reported as usual.
     pub async fn stop_all(&self) -> Result<(), ClientError> {
-        self.tell_all_since(AUTONOMOUS_STOP_PROTOCOL, || Request::StopAll)
-            .await
-    }
-
-    /// Sets how running containers are stopped when no daemon is connected. Containers started under this version
-    /// already have their rule. The current supervisor stops those that run under an older one.
-    pub async fn watch_over(
-        &self,
-        running: Vec<(ContainerState, StopRule)>,
-    ) -> Result<(), ClientError> {
-        let stays = |state: &ContainerState| {
-            let link = self.link_of(&state.id);
-            link.hello.protocol < AUTONOMOUS_STOP_PROTOCOL
-        };
-        let watched_containers: Vec<WatchedContainer> = running
-            .into_iter()
-            .filter(|(state, _)| stays(state))
-            .map(|(state, stop)| WatchedContainer {
-                id: state.id,
-                pid: state.pid,
-                start_time: state.start_time,
-                cgroup: state.cgroup,
-                stop,
-            })
-            .collect();
-        self.0
-            .current
-            .done(Request::Watch(watched_containers))
-            .await?;
-        // Clear the lists of previously current supervisors, so that each container is stopped only once.
-        for older in self.0.older_supervisors() {
-            if older.link.hello.protocol >= AUTONOMOUS_STOP_PROTOCOL
-                && let Err(error) = older.link.done(Request::Watch(Vec::new())).await
-            {
-                tracing::debug!(%error, "an older supervisor is gone");
-            }
-        }
-        Ok(())
+        self.tell_all(|| Request::StopAll).await
     }
 
     /// Shuts down the supervisors. Fails while containers are running. Unacknowledged exits are kept for the next
@@ -252,34 +208,17 @@ impl Supervisor {
         self.0.current.done(Request::Shutdown).await
     }
 
-    async fn tell_all_since(
-        &self,
-        protocol: u32,
-        request: impl Fn() -> Request,
-    ) -> Result<(), ClientError> {
-        let older = self.0.older_supervisors().map(|older| &older.link);
-        for link in older.chain([&self.0.current]) {
-            if link.hello.protocol >= protocol {
-                link.done(request()).await?;
-            }
+    async fn tell_all(&self, request: impl Fn() -> Request) -> Result<(), ClientError> {
+        for link in self.links() {
+            link.done(request()).await?;
         }
         Ok(())
     }
 
-    /// The link for requests that older supervisors do not support. They would close the connection.
-    fn modern_link_of(&self, id: &str) -> Result<&Link, ClientError> {
-        self.link_since(STREAMS_PROTOCOL, id)
-    }
-
-    fn link_since(&self, protocol: u32, id: &str) -> Result<&Link, ClientError> {
-        let link = self.link_of(id);
-        if link.hello.protocol < protocol {
-            return Err(ClientError::Conflict(format!(
-                "container {id} was started by an earlier version of Starling, which cannot do this: restart it \
-                 (for a service, use service update --force)"
-            )));
-        }
-        Ok(link)
+    /// The links to all supervisors, with the current one last.
+    fn links(&self) -> impl Iterator<Item = &Link> {
+        let older = self.0.older_supervisors().map(|older| &older.link);
+        older.chain([&self.0.current])
     }
 
     /// The link to the supervisor that holds the container.

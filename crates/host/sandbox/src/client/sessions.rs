@@ -1,7 +1,7 @@
 //! Exec sessions (`docker exec`), which outlive the daemon.
 
+use super::Supervisor;
 use super::error::{ClientError, ExecError, exec_error, unexpected};
-use super::{STREAMS_PROTOCOL, Supervisor};
 use crate::protocol::{Reply, Request};
 use crate::spec::ExecSpec;
 use crate::streams::{Session, SessionState};
@@ -15,7 +15,7 @@ impl Supervisor {
         spec: ExecSpec,
         session: Session,
     ) -> Result<i32, ExecError> {
-        let link = self.modern_link_of(container).map_err(ExecError::Client)?;
+        let link = self.link_of(container);
         let request = Request::Exec {
             id: container.into(),
             exec: Box::new(spec),
@@ -31,7 +31,7 @@ impl Supervisor {
     /// Waits for a started session to exit and returns its exit code.
     pub async fn await_session(&self, container: &str, id: &str) -> Result<i32, ClientError> {
         let request = Request::AwaitSession { id: id.into() };
-        match self.modern_link_of(container)?.request(request).await? {
+        match self.link_of(container).request(request).await? {
             Ok(Reply::SessionEnded { exit_code }) => Ok(exit_code),
             other => Err(unexpected(other)),
         }
@@ -39,15 +39,11 @@ impl Supervisor {
 
     /// Lists the running sessions and the most recently exited ones.
     pub async fn sessions(&self) -> Result<Vec<SessionState>, ClientError> {
-        let older = self.0.older_supervisors().map(|older| &older.link);
-        let links: Vec<_> = older.chain([&self.0.current]).collect();
         let mut all = Vec::new();
-        for link in links {
-            if link.hello.protocol >= STREAMS_PROTOCOL {
-                match link.request(Request::Sessions).await? {
-                    Ok(Reply::Sessions(list)) => all.extend(list),
-                    other => return Err(unexpected(other)),
-                }
+        for link in Vec::from_iter(self.links()) {
+            match link.request(Request::Sessions).await? {
+                Ok(Reply::Sessions(list)) => all.extend(list),
+                other => return Err(unexpected(other)),
             }
         }
         Ok(all)

@@ -4,22 +4,11 @@
 //! for that time plus their grace period before it replaces them. At a host shutdown, all containers are stopped.
 
 use std::collections::BTreeSet;
-use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, PidfdFlags};
-
 use super::server::Server;
-use crate::cgroup::Group;
-use crate::protocol::WatchedContainer;
 use crate::state::HoldEnd;
 use crate::stopping::{ABSENCE_LIMIT, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, StopRule};
-use crate::sys;
-
-/// The interval for polling another supervisor's containers during a host shutdown, which waits for them to exit.
-const SHUTDOWN_POLL: Duration = Duration::from_millis(100);
-/// The polling interval while no daemon is connected. It only detects when this supervisor is no longer needed.
-const ABSENCE_POLL: Duration = Duration::from_secs(10);
 
 /// Tracks which containers to stop without a daemon, and when.
 pub(super) struct Absence {
@@ -32,18 +21,8 @@ pub(super) struct Absence {
     acted: bool,
     /// Whether the host is shutting down.
     closing: bool,
-    /// The containers that were told to stop, with their kill deadlines.
-    kills: BTreeSet<(Instant, Target)>,
-    /// Containers of another supervisor.
-    watched_containers: Vec<WatchedContainer>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Target {
-    /// A container of this supervisor, by number.
-    Own(u64),
-    /// A container of another supervisor, by ID.
-    WatchedContainer(String),
+    /// The numbers of the containers that were told to stop, by their kill deadlines.
+    kills: BTreeSet<(Instant, u64)>,
 }
 
 impl Default for Absence {
@@ -55,7 +34,6 @@ impl Default for Absence {
             acted: false,
             closing: false,
             kills: BTreeSet::new(),
-            watched_containers: Vec::new(),
         }
     }
 }
@@ -85,11 +63,6 @@ impl Absence {
     pub(super) fn is_closing(&self) -> bool {
         self.closing
     }
-
-    /// Whether containers of another supervisor may still have to be stopped.
-    pub(super) fn has_watched_containers(&self) -> bool {
-        !self.watched_containers.is_empty()
-    }
 }
 
 impl Server {
@@ -100,10 +73,6 @@ impl Server {
     /// Starts the absence timer although the connection is still open.
     pub(super) fn daemon_leaves(&mut self, connection: u64) {
         self.absence.leaving = Some(connection);
-    }
-
-    pub(super) fn watch_over(&mut self, watched_containers: Vec<WatchedContainer>) {
-        self.absence.watched_containers = watched_containers;
     }
 
     /// Stops all containers for a host shutdown.
@@ -119,11 +88,11 @@ impl Server {
         if self.absence.is_too_long(connected, now) {
             self.stop_all_that(|rule| rule.replaced, STOPPED_WITHOUT_DAEMON);
         }
-        while let Some((at, target)) = self.absence.kills.first().cloned()
+        while let Some((at, number)) = self.absence.kills.first().copied()
             && at <= now
         {
             self.absence.kills.pop_first();
-            self.kill_target(&target);
+            self.kill_overdue(number);
         }
         if self.absence.closing && self.has_closed() {
             eprintln!(
@@ -132,29 +101,14 @@ impl Server {
             std::process::exit(0);
         }
         let due = self.absence.due();
-        let due = due.map(|at| at.saturating_duration_since(now));
-        due.into_iter().chain(self.poll_watched()).min()
-    }
-
-    /// Forgets the watched containers that have exited, and returns the time until the next check.
-    fn poll_watched(&mut self) -> Option<Duration> {
-        let absence = &mut self.absence;
-        let pause = match (absence.closing, absence.since) {
-            (true, _) => SHUTDOWN_POLL,
-            (false, Some(_)) => ABSENCE_POLL,
-            // The connected daemon handles them.
-            (false, None) => return None,
-        };
-        absence.watched_containers.retain(is_alive);
-        absence.has_watched_containers().then_some(pause)
+        due.map(|at| at.saturating_duration_since(now))
     }
 
     /// Whether all containers have exited and any connected daemon has acknowledged the exits.
-    fn has_closed(&mut self) -> bool {
-        self.absence.watched_containers.retain(is_alive);
+    fn has_closed(&self) -> bool {
         let live = self.containers.values().any(|c| c.live.is_some());
         let acknowledged = self.connections.is_empty() || self.containers.is_empty();
-        !live && acknowledged && !self.absence.has_watched_containers()
+        !live && acknowledged
     }
 
     fn stop_all_that(&mut self, concerns: impl Fn(&StopRule) -> bool, why: &'static str) {
@@ -171,7 +125,7 @@ impl Server {
             eprintln!("container {} is {why}", container.state.id);
             live.stopped = Some(why);
             if live.fencing.since.is_some() {
-                self.absence.kills.insert((now, Target::Own(*number)));
+                self.absence.kills.insert((now, *number));
                 continue;
             }
             if !live.stop_signal_sent {
@@ -179,84 +133,19 @@ impl Server {
                 unsafe { libc::kill(container.state.pid, rule.signal) };
             }
             container.thaw_for_stop(&self.launcher.host.layout);
-            let kill = (now + rule.grace(), Target::Own(*number));
+            let kill = (now + rule.grace(), *number);
             self.absence.kills.insert(kill);
         }
-        for watched in self
-            .absence
-            .watched_containers
-            .iter()
-            .filter(|w| concerns(&w.stop))
+    }
+
+    fn kill_overdue(&mut self, number: u64) {
+        let container = self.containers.get(&number);
+        let live = container.filter(|container| container.live.is_some());
+        if let Some(id) = live.map(|container| container.state.id.clone())
+            && let Err(refusal) = self.kill_all(&id)
         {
-            eprintln!("container {} is {why}", watched.id);
-            signal(watched, watched.stop.signal);
-            let kill = (
-                now + watched.stop.grace(),
-                Target::WatchedContainer(watched.id.clone()),
-            );
-            self.absence.kills.insert(kill);
+            eprintln!("{}", refusal.message);
         }
-    }
-
-    fn kill_target(&mut self, target: &Target) {
-        match target {
-            Target::Own(number) => {
-                let container = self.containers.get(number);
-                let live = container.filter(|container| container.live.is_some());
-                if let Some(id) = live.map(|container| container.state.id.clone())
-                    && let Err(refusal) = self.kill_all(&id)
-                {
-                    eprintln!("{}", refusal.message);
-                }
-            }
-            Target::WatchedContainer(id) => {
-                let index = self
-                    .absence
-                    .watched_containers
-                    .iter()
-                    .position(|watched| watched.id == *id);
-                let Some(watched) =
-                    index.map(|index| self.absence.watched_containers.remove(index))
-                else {
-                    return;
-                };
-                if !is_alive(&watched) {
-                    return;
-                }
-                let group = Group::from_name(&watched.cgroup);
-                if let Err(error) = group.kill(&self.launcher.host.layout) {
-                    eprintln!("cannot kill container {id} by its cgroup: {error}");
-                }
-                signal(&watched, libc::SIGKILL);
-            }
-        }
-    }
-}
-
-fn is_alive(watched: &WatchedContainer) -> bool {
-    sys::start_time(watched.pid) == Some(watched.start_time)
-}
-
-/// Signals a watched container's init, unless its PID has been reused.
-fn signal(watched: &WatchedContainer, number: i32) {
-    let process: Option<OwnedFd> = Pid::from_raw(watched.pid)
-        .and_then(|pid| rustix::process::pidfd_open(pid, PidfdFlags::empty()).ok());
-    let Some(process) = process.filter(|_| is_alive(watched)) else {
-        return;
-    };
-    let info: *const libc::siginfo_t = std::ptr::null();
-    // SAFETY: with a null info, the kernel fills it in as for kill(2). rustix lacks real-time signals.
-    let sent = sys::check(unsafe {
-        libc::syscall(
-            libc::SYS_pidfd_send_signal,
-            process.as_raw_fd(),
-            number,
-            info,
-            0,
-        )
-    });
-    if let Err(error) = sent {
-        eprintln!("cannot signal container {}: {error}", watched.id);
     }
 }
 

@@ -201,7 +201,7 @@ impl Server {
         }
         let live = self.containers.values().filter(|c| c.live.is_some());
         let live = live.count();
-        if live == 0 && self.queue.is_empty() && !self.absence.has_watched_containers() {
+        if live == 0 && self.queue.is_empty() {
             std::process::exit(0);
         }
         eprintln!(

@@ -183,7 +183,6 @@ impl Server {
         let runs = |container: &Container| container.live.is_some();
         let needed = !self.connections.is_empty()
             || !self.queue.is_empty()
-            || self.absence.has_watched_containers()
             || self.containers.values().any(runs);
         match self.idle.judge(needed, Instant::now()) {
             Verdict::Stay => None,
@@ -427,10 +426,7 @@ impl Server {
                 self.stop_everything();
                 Ok(Reply::Done)
             }
-            Request::Watch(watched_containers) => {
-                self.watch_over(watched_containers);
-                Ok(Reply::Done)
-            }
+            Request::Watch(_) => Ok(Reply::Done),
         };
         self.reply(requester, result);
     }
@@ -552,7 +548,6 @@ impl Server {
             .values()
             .filter(|c| c.live.is_some())
             .count();
-        // Watched containers do not prevent a shutdown, because the daemon hands them to the next supervisor.
         if live > 0 || !self.queue.is_empty() {
             let text = format!("{live} containers are running: stop them first");
             return Err(Refusal::new(RefusalKind::Conflict, text));

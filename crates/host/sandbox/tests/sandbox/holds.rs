@@ -31,7 +31,7 @@ async fn started() -> (Host, [ContainerSpec; 2]) {
 
 pub(crate) async fn frozen(host: &Host, specs: &[ContainerSpec]) -> Hold {
     let ids = Vec::from_iter(specs.iter().map(|it| it.id.clone()));
-    let hold = host.supervisor.hold_of(&ids, LONG).unwrap();
+    let hold = host.supervisor.hold_of(&ids, LONG);
     assert_eq!(in_time("the freeze", hold.freeze()).await, Ok(None));
     assert!(specs.iter().all(is_frozen));
     hold
@@ -42,10 +42,7 @@ async fn a_hold_ends_at_its_deadline_at_a_kill_and_with_its_daemon() {
     let (mut host, specs) = started().await;
     let [a, b] = &specs;
     let short = Duration::from_millis(50);
-    let hold = host
-        .supervisor
-        .hold_of(std::slice::from_ref(&a.id), short)
-        .unwrap();
+    let hold = host.supervisor.hold_of(std::slice::from_ref(&a.id), short);
     in_time("the freeze", hold.freeze()).await.unwrap();
     eventually("the deadline", || !is_frozen(a)).await;
     assert_eq!(hold.release().await, Ok(HoldEnd::Deadline));

@@ -90,8 +90,7 @@ async fn a_hold_and_an_expiry_do_not_end_each_other() {
     assert!(is_frozen(&specs[0]));
     let hold = host
         .supervisor
-        .hold_of(&[specs[0].id.clone()], Duration::ZERO)
-        .unwrap();
+        .hold_of(&[specs[0].id.clone()], Duration::ZERO);
     hold.freeze().await.unwrap();
     assert_eq!(hold.release().await, Ok(HoldEnd::Deadline));
     assert!(is_frozen(&specs[0]));

@@ -14,7 +14,7 @@ pub enum Urgency {
     Background,
     /// The comparison reads at full speed.
     Soon,
-    /// As `Soon`. But if the server is of 0.5.0, and so knows no comparisons, the standby catches up instead.
+    /// As `Soon`, for a move.
     Required,
 }
 
@@ -34,8 +34,7 @@ pub(super) struct Wanted {
 /// The comparison that has ended last.
 struct Ended {
     ticket: u64,
-    /// Whether the server knows comparisons, or why the comparison has failed.
-    outcome: Result<bool, String>,
+    outcome: Result<(), String>,
 }
 
 struct State {
@@ -44,8 +43,6 @@ struct State {
     ended: Option<Ended>,
     /// The stream's last sign of life.
     heard: Instant,
-    /// Whether the server of the latest connection knows comparisons.
-    is_known: bool,
 }
 
 impl Comparisons {
@@ -58,18 +55,17 @@ impl Comparisons {
                 wanted: None,
                 ended: None,
                 heard: Instant::now(),
-                is_known: false,
             }),
             ended: Condvar::new(),
         }
     }
 
-    /// Compares all names, metadata and bytes with the primary's, and waits until any difference is repaired. Returns false
-    /// if the server knows no comparisons. Calls `step` meanwhile.
+    /// Compares all names, metadata and bytes with the primary's, and waits until any difference is repaired. Calls
+    /// `step` meanwhile.
     ///
     /// # Errors
     /// When the stream fails or is silent, the primary cannot read its volume, or `step` fails.
-    pub fn run(&self, urgency: Urgency, step: &dyn Fn() -> io::Result<()>) -> io::Result<bool> {
+    pub fn run(&self, urgency: Urgency, step: &dyn Fn() -> io::Result<()>) -> io::Result<()> {
         let (mut state, began, mut own) = (lock(&self.state), Instant::now(), None);
         let earlier = state.last_ticket;
         let outcome = loop {
@@ -95,11 +91,6 @@ impl Comparisons {
         outcome
     }
 
-    /// Whether the server of the latest connection knows comparisons.
-    pub fn are_known(&self) -> bool {
-        lock(&self.state).is_known
-    }
-
     /// Notes a sign of life, and returns the comparison that a caller is waiting for.
     pub(super) fn heard(&self) -> Option<Wanted> {
         let mut state = lock(&self.state);
@@ -107,11 +98,8 @@ impl Comparisons {
         state.wanted
     }
 
-    /// Notes whether a connection's server knows comparisons, and returns the last ticket.
-    pub(super) fn connected(&self, is_known: bool) -> u64 {
-        let mut state = lock(&self.state);
-        state.is_known = is_known;
-        state.last_ticket
+    pub(super) fn last_ticket(&self) -> u64 {
+        lock(&self.state).last_ticket
     }
 
     /// Ends the wanted comparison with this outcome, unless its ticket is later than `ticket`.
@@ -120,7 +108,7 @@ impl Comparisons {
         if let Some(wanted) = state.wanted.take_if(|it| it.ticket <= ticket) {
             state.ended = Some(Ended {
                 ticket: wanted.ticket,
-                outcome: outcome.map(|()| state.is_known),
+                outcome,
             });
             self.ended.notify_all();
         }

@@ -25,7 +25,7 @@ fn create<'a>(at: Name<'a>, kind: FileType, target: &'a str) -> Change<'a> {
 
 fn receive(directory: &Path, changes: &[(Id, Change<'_>)]) -> io::Result<()> {
     let (mut server, standby) = UnixStream::pair()?;
-    server.write_all(&wire::frame(&1_u64))?;
+    server.write_all(&wire::greeting(&1_u64))?;
     for (number, (id, change)) in (1_u64..).zip(changes) {
         server.write_all(&wire::frame(&(number, Record::Change(*id, *change))))?;
     }
@@ -383,48 +383,16 @@ fn a_failed_allocation_is_undone() {
 }
 
 #[test]
-fn with_a_server_of_0_5_0_only_a_required_comparison_catches_up() {
+fn a_server_without_a_revision_is_refused_and_the_copy_stays() {
     let copy = in_memory();
-    let mut replica = Replica::new(copy.path().join("content"), copy.path().join("scratch"));
-    let comparisons = replica.comparisons();
-    // Returns the session that the standby had.
-    let serve = |replica: &mut Replica, is_done: &dyn Fn() -> bool| {
-        let (mut server, standby) = UnixStream::pair().unwrap();
-        std::thread::scope(|scope| {
-            let received = scope.spawn(|| replica.receive(&standby, None, &mut || Ok(())));
-            let hello: Hello = wire::read(&mut server, &mut Vec::new()).unwrap();
-            server.write_all(&wire::frame(&1_u64)).unwrap();
-            if hello.session.is_none() {
-                server
-                    .write_all(&wire::frame(&(1_u64, Record::Complete)))
-                    .unwrap();
-            }
-            while !is_done()
-                && server
-                    .write_all(&wire::frame(&(0_u64, Record::Ping)))
-                    .is_ok()
-            {
-                std::thread::sleep(PING / 10);
-            }
-            server.shutdown(Shutdown::Write).unwrap();
-            received.join().unwrap().unwrap();
-            while let Ok(answer) = wire::read(&mut server, &mut Vec::new()) {
-                assert!(matches!(answer, Answer::Applied(_)), "{answer:?}");
-            }
-            hello.session
-        })
-    };
-    serve(&mut replica, &|| true);
-    for (urgency, sessions) in [
-        (Urgency::Soon, &[Some(1)][..]),
-        (Urgency::Required, &[Some(1), None]),
-    ] {
-        std::thread::scope(|scope| {
-            let compared = scope.spawn(|| comparisons.run(urgency, &|| Ok(())));
-            for session in sessions {
-                assert_eq!(serve(&mut replica, &|| compared.is_finished()), *session);
-            }
-            assert!(!compared.join().unwrap().unwrap());
-        });
-    }
+    let content = copy.path().join("content");
+    fs::create_dir(&content).unwrap();
+    fs::write(content.join("file"), "rows").unwrap();
+    let (mut server, standby) = UnixStream::pair().unwrap();
+    server.write_all(&wire::frame(&1_u64)).unwrap();
+    let mut replica = Replica::new(content.clone(), copy.path().join("scratch"));
+    let refused = replica.receive(&standby, None, &mut || Ok(())).unwrap_err();
+    assert_eq!(refused.kind(), io::ErrorKind::Unsupported);
+    assert_eq!(fs::read(content.join("file")).unwrap(), b"rows");
+    assert!(!copy.path().join(DAMAGED).try_exists().unwrap());
 }

@@ -62,7 +62,7 @@ fn a_comparison_finds_each_kind_of_difference_and_ends_once_that_is_repaired() {
         assert!(error.contains(path) && damage(&rig) == error, "{error}");
         assert!(!compared.is_finished());
         rig.connect();
-        assert!(compared.join().unwrap().unwrap());
+        compared.join().unwrap().unwrap();
         assert_eq!(damage(&rig), "");
         let described = ["content", "standby/content"].map(|it| rig.python(it, DESCRIBE));
         assert_eq!(described[0], described[1]);

@@ -15,9 +15,9 @@ fn protected() -> Rig {
 fn a_commit_waits_about_once_and_a_copy_of_its_log_waits_for_each_write() {
     let rig = protected();
     let waits_of = |program: &str| {
-        let before = status(&rig).waits.unwrap().changes;
+        let before = status(&rig).waits.changes;
         rig.python("mount", program);
-        status(&rig).waits.unwrap().changes - before
+        status(&rig).waits.changes - before
     };
     let commits = waits_of(
         "import os, sqlite3

@@ -114,7 +114,7 @@ fn a_standby_catches_up_amid_changes_and_broken_connections() {
                     .unwrap()
                     .run(Urgency::Soon, &|| Ok(()));
                 is_done.store(true, Relaxed);
-                assert!(compared.is_ok_and(|it| it), "{:?}", rig.disconnect(false));
+                assert!(compared.is_ok(), "{:?}", rig.disconnect(false));
             });
             rig.assert_equal();
             rig.disconnect(true).unwrap();
@@ -189,7 +189,7 @@ fn after_an_overflow_a_standby_gets_only_what_it_has_missed_unless_there_is_doub
         assert!(rig.await_end().unwrap_err().to_string().contains("/large"));
         assert_eq!(first_byte(&rig), "x");
         rig.connect();
-        assert!(compared.join().unwrap().unwrap());
+        compared.join().unwrap().unwrap();
     });
     rig.lists(1);
     rig.assert_equal();

@@ -47,9 +47,9 @@ pub(crate) fn status(rig: &Rig) -> Status {
 }
 
 fn round_trips(rig: &Rig, script: &str) -> u64 {
-    let before = status(rig).waits.unwrap().round_trips;
+    let before = status(rig).waits.round_trips;
     rig.sh(&format!("cd mount; {script}"));
-    status(rig).waits.unwrap().round_trips - before
+    status(rig).waits.round_trips - before
 }
 
 #[test]
@@ -118,14 +118,14 @@ fn commits_go_on_without_a_standby_that_stays_slow() {
         rig.spawn("until [ -e done ]; do echo row >mount/file; sync mount/file; sleep 0.05; done");
     until("it counts as slow", || status(&rig).has_slow_standby);
     rig.lists(0);
-    let before = status(&rig).waits.unwrap();
+    let before = status(&rig).waits;
     assert!(before.standby > Duration::from_secs(5) && before.standby > 10 * before.disk);
     until("commits go on", || {
-        status(&rig).waits.unwrap().commits > before.commits + 20
+        status(&rig).waits.commits > before.commits + 20
     });
     rig.sh("touch done");
     assert!(ends(writer).success());
     rig.assert_equal();
     let after = status(&rig);
-    assert!(after.request.is_none() && after.waits.unwrap().standby == before.standby);
+    assert!(after.request.is_none() && after.waits.standby == before.standby);
 }

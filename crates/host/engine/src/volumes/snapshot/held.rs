@@ -18,7 +18,7 @@ const ASK_SERVERS: Duration = Duration::from_millis(100);
 pub(super) struct Held(Vec<Server>);
 
 impl Held {
-    /// Returns once a server holds writers. It never returns unless each volume has a server that counts its changes.
+    /// Returns once a server holds writers. It never returns unless each volume has a server.
     pub(super) async fn wait(engine: &Engine, volumes: &[String]) -> Held {
         tokio::time::sleep(ASK_SERVERS).await;
         let servers = volumes.iter().map(|it| engine.0.volumes.server_of(it));
@@ -27,7 +27,7 @@ impl Held {
         };
         loop {
             let all = held.statuses().await.unwrap_or_default();
-            if all.iter().all(|it| it.changes.is_some()) && all.iter().any(|it| it.holds_writers) {
+            if all.iter().any(|it| it.holds_writers) {
                 return held;
             }
             tokio::time::sleep(ASK_SERVERS).await;
@@ -35,7 +35,7 @@ impl Held {
     }
 
     /// The number of changes that each server has made.
-    pub(super) async fn changes(&self) -> Result<Vec<Option<u64>>, FilesError> {
+    pub(super) async fn changes(&self) -> Result<Vec<u64>, FilesError> {
         Ok(Vec::from_iter(
             self.statuses().await?.iter().map(|it| it.changes),
         ))

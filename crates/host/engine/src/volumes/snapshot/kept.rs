@@ -92,7 +92,7 @@ impl KeptSnapshot {
         if let Some(earlier) = &earlier {
             earlier.is_overwritten.store(true, SeqCst);
         }
-        prepared.engine.check_snapshot(&prepared.volumes, false)?;
+        prepared.engine.check_snapshot(&prepared.volumes)?;
         // First passes only shorten the pause, so they are skipped if the writers have stopped. Without reflinks, each would
         // read all of every file that was just written.
         if !is_down || earlier.is_none() {

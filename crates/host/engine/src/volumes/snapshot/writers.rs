@@ -5,7 +5,6 @@ use crate::config::MountKind;
 use crate::container::Container;
 use crate::contents::FilesError;
 use crate::engine::Engine;
-use crate::record::Phase;
 use model::volume::backup::SnapshotOptions;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -60,22 +59,6 @@ impl Engine {
         let options = all.into_iter().map(|policy| policy.snapshot);
         let chosen = options.max_by_key(|it| (it.stop, *it != SnapshotOptions::default()));
         Ok(chosen.unwrap_or_default())
-    }
-
-    /// The IDs of the writers that are running. Fails if one of them could stay paused after the daemon's death.
-    pub(super) fn check_pausable(
-        &self,
-        writers: &[Arc<Container>],
-    ) -> Result<Vec<String>, FilesError> {
-        let running = writers.iter().filter(|it| it.phase() == Phase::Running);
-        let checked = running.map(|writer| match self.0.supervisor().can_hold(&writer.id) {
-            true => Ok(writer.id.clone()),
-            false => Err(refusal(
-                writer,
-                "was started by an earlier version of Starling, which cannot pause it for a snapshot: restart it (for a service, use service update --force)",
-            )),
-        });
-        checked.collect()
     }
 
     /// Waits for any snapshot's last pass over the volumes that a container writes to. No last pass begins until the result is

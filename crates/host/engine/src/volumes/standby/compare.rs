@@ -22,8 +22,7 @@ const LOOK_FOR_STREAM: Duration = Duration::from_millis(100);
 
 /// All of these block, but hold no lock of the copy.
 impl Engine {
-    /// Compares all of a synchronous copy with its volumes, and waits until any difference is repaired. Returns false if
-    /// one of their servers knows no comparisons.
+    /// Compares all of a synchronous copy with its volumes, and waits until any difference is repaired. Returns true then.
     ///
     /// # Errors
     /// When a stream fails or is missing, the primary cannot read its volume, or `transfer` is canceled.
@@ -54,9 +53,8 @@ impl Engine {
             }
             std::thread::sleep(LOOK_FOR_STREAM);
         };
-        all.iter().try_fold(true, |are_known, comparisons| {
-            Ok(comparisons.run(urgency, &|| step(transfer))? && are_known)
-        })
+        (all.iter()).try_for_each(|it| it.run(urgency, &|| step(transfer)))?;
+        Ok(true)
     }
 
     /// Runs [`Engine::compare_standby`] at a limited rate, if the daily comparison is due. Returns the time until the next
@@ -84,10 +82,9 @@ impl Engine {
         }
         let compared = self.compare_standby(id, Urgency::Background, transfer);
         standbys.is_comparing.store(false, SeqCst);
-        if compared? {
-            // If this write fails, as on a full disk, the comparison is only repeated sooner.
-            let _ = record::write_checked(&path, &[&serde_json::to_vec(&Moment::now()?)?]);
-        }
+        compared?;
+        // If this write fails, as on a full disk, the comparison is only repeated sooner.
+        let _ = record::write_checked(&path, &[&serde_json::to_vec(&Moment::now()?)?]);
         Ok(LOOK_AGAIN)
     }
 }

@@ -79,17 +79,9 @@ impl Standbys {
         self.end_streams_within(directory, CHECK_LIMIT)
     }
 
-    /// As [`Standbys::end_streams`], for a move. That has compared the copy, unless a server is too old for comparisons.
+    /// As [`Standbys::end_streams`], for a move, which has compared the copy.
     pub(super) fn end_streams_for_move(&self, directory: &Path) -> io::Result<()> {
-        let is_compared = (lock(&self.streams).iter())
-            .filter(|((copy, _), _)| copy == directory)
-            .all(|(_, stream)| stream.comparisons.are_known());
-        let limit = if is_compared {
-            MOVE_CHECK_LIMIT
-        } else {
-            CHECK_LIMIT
-        };
-        self.end_streams_within(directory, limit)
+        self.end_streams_within(directory, MOVE_CHECK_LIMIT)
     }
 
     fn end_streams_within(&self, directory: &Path, limit: Duration) -> io::Result<()> {

@@ -79,7 +79,7 @@ impl Store {
         }
         if how.is_in_swarm && could_be_undone(&directory, how)? {
             return refuse(
-                "has a standby with failover=auto, which could bring back the replaced files: run the command on a manager with 0.5.0 or later and without --no-claim, or first remove failover=auto from the label starling.standby",
+                "has a standby with failover=auto, which could bring back the replaced files: run the command on a manager and without --no-claim, or first remove failover=auto from the label starling.standby",
             );
         }
         if !how.force && std::fs::read_dir(&content)?.next().is_some() {

@@ -394,7 +394,7 @@ impl Engine {
     fn provide_server(&self, name: &str, is_sync: Option<bool>) -> io::Result<()> {
         let store = &self.0.volumes;
         store.end_former(name)?;
-        // A server that an earlier version has started may lack a cover.
+        // A server lacks its cover if a daemon was killed just after starting it, or if a rename of the volume has failed.
         store.cover(name)?;
         let entry = lock(&store.index).entries.get(name).cloned();
         let Some((entry, is_sync)) = entry.zip(is_sync) else {

@@ -82,10 +82,11 @@ impl Engine {
     }
 
     pub(crate) fn write_server_metrics(&self, page: &mut Page) {
-        let all =
-            Vec::from_iter(lock(&self.0.volumes.servers.statuses).iter().filter_map(
-                |(name, it)| Some((Labels::of([("volume", name.as_str())]), it.waits?)),
-            ));
+        let all = Vec::from_iter(
+            lock(&self.0.volumes.servers.statuses)
+                .iter()
+                .map(|(name, it)| (Labels::of([("volume", name.as_str())]), it.waits)),
+        );
         if all.is_empty() {
             return;
         }

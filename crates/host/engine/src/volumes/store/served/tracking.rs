@@ -24,12 +24,12 @@ impl ContainerConfig {
 }
 
 impl Engine {
-    /// A volume's server, if it tracks blocks and no container is known to bypass it. Blocks.
+    /// A volume's server, if it answers and no container is known to bypass it. Blocks.
     pub fn tracking_server(&self, name: &str) -> Option<Server> {
         let store = &self.0.volumes;
         let content = store.data_of(name);
         let server = store.server_of(name).filter(|server| {
-            matches!(server.exchange(None), Ok(Some(it)) if it.tracks_blocks)
+            matches!(server.exchange(None), Ok(Some(_)))
                 && matches!(server.covers(&content), Ok(true))
                 && !self.is_bound_by_path(name)
         });
