@@ -124,6 +124,5 @@ pub use volumes::{
     DiskWatches, ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot, StandbySource,
 };
 pub use volumes::{
-    IncomingCopy, IncomingVolume, MoveSource, PreparedSnapshot, RestoreTest, Snapshot, Transfer,
-    Urgency,
+    IncomingCopy, MoveSource, PreparedSnapshot, RestoreTest, Snapshot, Transfer, Urgency,
 };

@@ -18,10 +18,9 @@
 //! | | [`lease`] | The deadline for writing to a volume that another host may take over |
 //! | Mounting | [`device`], [`subpath`], [`image`] | A driver's file system, a part of a volume, and an image as a mount |
 //! | | [`copy`], [`mount_points`] | The image's files for an empty volume, and the files on which uploads are mounted |
-//! | Copying | [`mirror`] | The passes over a changing tree, its listings and its hashes, for the three below |
+//! | Copying | [`mirror`] | The passes over a changing tree, its listings and its hashes, for the two below |
 //! | | [`snapshot`] | A copy at one point in time on this host, for an export, a backup or a round |
 //! | | [`standby`] | Copies of other hosts' volumes, by rounds or synchronously; moves and takeovers |
-//! | | [`older`] | Moves to and from hosts of 0.3.0 and 0.4.0 |
 //!
 //! `store` uses `mark`, `subpath` and `standby`, and those three also use it: for the mode of its files, to clear a
 //! directory, and for the states of a volume that leaves.
@@ -34,7 +33,6 @@ pub(crate) mod lease;
 mod mark;
 mod mirror;
 pub(crate) mod mount_points;
-mod older;
 mod snapshot;
 mod standby;
 mod store;
@@ -43,7 +41,6 @@ pub(crate) mod subpath;
 pub(crate) use copy::KEPT_ATTRIBUTES;
 pub use mark::VolumeMark;
 pub use mirror::Transfer;
-pub use older::IncomingVolume;
 pub(crate) use snapshot::Pauses;
 pub use snapshot::{PreparedSnapshot, RestoreTest, Snapshot};
 pub use standby::{

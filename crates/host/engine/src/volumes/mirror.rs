@@ -1,4 +1,4 @@
-//! Copies a changing directory tree into a snapshot, or to an [older](super::older) host, in passes over one stream.
+//! Copies a changing directory tree into a snapshot, in passes over one stream.
 //!
 //! Each pass lists the whole tree in the order of its names, but carries only the blocks that changed since the previous pass.
 //! Both sides remember a hash of each block: the sender of what it read, the receiver of what it read back after writing. They
@@ -163,24 +163,6 @@ pub(super) fn fast_hash(data: &[u8]) -> Hash {
     let mut hash = Hash::default();
     hash.copy_from_slice(&blake3::hash(data).as_bytes()[..size_of::<Hash>()]);
     hash
-}
-
-/// How a [`Sender`] and its [`Receiver`] hash blocks.
-#[derive(Clone, Copy, Default)]
-pub(crate) enum BlockHash {
-    /// Used between hosts, because 0.3.0 uses it.
-    #[default]
-    Sha256,
-    Blake3,
-}
-
-impl BlockHash {
-    fn of(self, data: &[u8]) -> Hash {
-        match self {
-            BlockHash::Sha256 => hash(&[data]),
-            BlockHash::Blake3 => fast_hash(data),
-        }
-    }
 }
 
 /// The hash of a file's content.

@@ -1,5 +1,6 @@
 //! A copy that is damaged on its way to becoming the volume never becomes it.
 
+use crate::live_moves::finish;
 use crate::moves::begin;
 use crate::standbys::{assert_fails, file, fresh, hosts, round};
 use crate::support::Host;
@@ -140,39 +141,10 @@ async fn a_failover_finds_what_the_disk_has_changed_since_the_last_reading() {
 }
 
 #[tokio::test]
-async fn a_partial_copy_is_checked_before_it_is_sealed() {
-    let (from, to, _source) = hosts().await;
-    from.engine().prepare_leaving("data", true).unwrap();
-    for is_large in [false, true] {
-        fill(&from, is_large);
-        for (harm, is_early) in found(is_large)
-            .map(|it| (it, false))
-            .chain(ALL.map(|it| (it, true)))
-        {
-            let incoming = begin(&from, &to, "move", Arc::default()).unwrap();
-            let incoming = incoming.copy().unwrap();
-            let partial = to.names_in("incoming").pop_first().unwrap();
-            let path = to.path(&format!("data/incoming/{partial}/_data/file"));
-            harm.apply(&path);
-            let copied = if is_early {
-                incoming.copy()
-            } else {
-                Ok(incoming)
-            };
-            match copied.and_then(|it| it.finish()) {
-                Ok(()) if harm == Harm::None => install(&to, "move", harm).await,
-                failed => assert_fails(failed, "/file: "),
-            }
-            assert!(to.names_in("incoming").is_empty());
-        }
-    }
-}
-
-#[tokio::test]
 async fn a_sealed_copy_is_checked_when_it_is_installed() {
     let (from, mut to, _source) = hosts().await;
     from.engine().prepare_leaving("data", true).unwrap();
-    let seal = |to: &Host| begin(&from, to, "move", Arc::default())?.finish();
+    let seal = |to: &Host| finish(&from, &begin(&from, to, "move", Arc::default())?);
     for is_large in [false, true] {
         fill(&from, is_large);
         for harm in found(is_large) {

@@ -42,11 +42,11 @@ fn incoming(to: &Host) -> (IncomingCopy, Arc<Transfer>) {
     )
 }
 
-fn copy(from: &Host, copy: &IncomingCopy) -> io::Result<()> {
+pub(crate) fn copy(from: &Host, copy: &IncomingCopy) -> io::Result<()> {
     connect(from, u64::MAX, |socket| copy.copy(socket, || false))
 }
 
-fn finish(from: &Host, copy: &IncomingCopy) -> io::Result<()> {
+pub(crate) fn finish(from: &Host, copy: &IncomingCopy) -> io::Result<()> {
     connect(from, u64::MAX, |socket| copy.finish(socket))
 }
 

@@ -1,10 +1,11 @@
-//! The states of a volume that moves between two engines, with the stream of 0.4.0. `live_moves` has the rounds.
+//! The states of a volume that moves between two engines. `live_moves` has the rounds.
 
 use crate::fixtures::restart;
+use crate::live_moves::{copy, finish};
 use crate::support::Host;
 use engine::contents::{CopyIn, VolumeImport};
 use engine::{
-    ContainerConfig, IncomingVolume, MountConfig, MountKind, Transfer, VolumeMark, VolumeMount,
+    ContainerConfig, IncomingCopy, MountConfig, MountKind, Transfer, VolumeMark, VolumeMount,
     VolumeRequest,
 };
 use rustix::mount::{MountFlags, UnmountFlags};
@@ -40,15 +41,15 @@ fn request() -> VolumeRequest {
     }
 }
 
+/// Makes the first copy of the volume `data`.
 pub(crate) fn begin(
     from: &Host,
     to: &Host,
     id: &str,
     transfer: Arc<Transfer>,
-) -> io::Result<IncomingVolume> {
-    let ((sending, receiving), source) = (UnixStream::pair()?, from.engine().clone());
-    std::thread::spawn(move || source.send_volume("data", &sending, || Ok(())));
-    to.engine().receive_volume(id, "data", receiving, transfer)
+) -> io::Result<IncomingCopy> {
+    let incoming = to.engine().incoming_copy(id, "data", transfer);
+    copy(from, &incoming).map(|()| incoming)
 }
 
 fn refusal<T>(result: Result<T, impl ToString>) -> String {
@@ -66,10 +67,9 @@ async fn a_volume_moves_and_comes_back_through_restarts() {
     a.run(using(&a, "first", "echo 1 > /data/rows")).await;
     a.engine().mark_volume("data", "claim").unwrap();
     let incoming = begin(&a, &b, "move1", Arc::default()).unwrap();
-    let incoming = incoming.copy().unwrap();
     a.run(using(&a, "second", "echo 2 >> /data/rows")).await;
     leave(&a).await;
-    incoming.finish().unwrap();
+    finish(&a, &incoming).unwrap();
     restart(&mut a).await;
     restart(&mut b).await;
 
@@ -101,7 +101,7 @@ async fn a_volume_moves_and_comes_back_through_restarts() {
     b.engine().remove("third", true).await.unwrap();
     leave(&b).await;
     let back = begin(&b, &a, "move2", Arc::default()).unwrap();
-    back.finish().unwrap();
+    finish(&b, &back).unwrap();
     a.engine().install_copy("move2", "data").unwrap();
     a.engine().remove_volume("data.old", false).await.unwrap();
     let retired = a.engine().retire_volume("data", "claim", "data.old");
@@ -176,10 +176,7 @@ async fn the_sealed_copy_of_a_forgotten_move_is_retired_by_a_managers_import() {
         .stdout;
     std::fs::write(view.volume.mountpoint.join("rows"), "sealed").unwrap();
     leave(&a).await;
-    begin(&a, &b, "move1", Arc::default())
-        .unwrap()
-        .finish()
-        .unwrap();
+    finish(&a, &begin(&a, &b, "move1", Arc::default()).unwrap()).unwrap();
     for mark in [None, Some("new".to_owned())] {
         let is_managers = mark.is_some();
         let how = engine::contents::VolumeImport {
@@ -302,19 +299,21 @@ async fn a_failed_move_overwrites_nothing_and_leaves_nothing() {
     let incoming = begin(&a, &b, "move1", Arc::default()).unwrap();
     b.engine().create_volume(request()).await.unwrap();
     let taken = "already has a volume named data";
-    assert!(refusal(incoming.finish()).contains(taken));
+    assert!(refusal(finish(&a, &incoming)).contains(taken));
     assert!(refusal(begin(&a, &b, "move1", Arc::default())).contains(taken));
+    incoming.discard().unwrap();
     b.engine().remove_volume("data", false).await.unwrap();
 
     let transfer = Arc::<Transfer>::default();
     let incoming = begin(&a, &b, "move2", transfer.clone()).unwrap();
     transfer.is_canceled.store(true, Ordering::SeqCst);
-    assert_eq!(refusal(incoming.finish()), "the move was canceled");
+    assert_eq!(refusal(finish(&a, &incoming)), "the round was canceled");
+    incoming.discard().unwrap();
 
     let incoming = begin(&a, &b, "move3", Arc::default()).unwrap();
-    incoming.finish().unwrap();
+    finish(&a, &incoming).unwrap();
     b.engine().discard_copy("move3", "data").unwrap();
-    // What a killed daemon leaves.
+    // What a killed daemon of 0.7.0 may leave.
     std::fs::create_dir_all(b.path("data/incoming/.partial-1/_data")).unwrap();
     restart(&mut b).await;
     assert!(b.names_in("incoming").is_empty() && b.names_in("volumes").is_empty());
@@ -331,7 +330,7 @@ async fn the_sealed_copy_of_a_failed_move_can_be_retired() {
     a.engine().create_volume(request()).await.unwrap();
     let incoming = begin(&a, &b, "move1", Arc::default()).unwrap();
     leave(&a).await;
-    incoming.finish().unwrap();
+    finish(&a, &incoming).unwrap();
     b.engine().retire_volume("data", "other", "old").unwrap();
     assert!(b.engine().has_copy("move1", "data").unwrap());
     b.engine().retire_volume("data", "move1", "old").unwrap();
@@ -348,7 +347,7 @@ async fn a_volume_that_is_replaced_after_the_grant_is_not_sealed() {
     leave(&a).await;
     a.engine().remove_volume("data", false).await.unwrap();
     a.engine().create_volume(request()).await.unwrap();
-    assert!(refusal(incoming.finish()).contains("was removed or replaced"));
+    assert!(refusal(finish(&a, &incoming)).contains("was removed or replaced"));
     assert!(!b.engine().has_copy("move1", "data").unwrap());
 
     std::fs::write(a.path("data/volumes/data/filling"), "").unwrap();

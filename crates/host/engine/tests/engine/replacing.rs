@@ -4,6 +4,7 @@ use crate::fixtures::{
     RECORDS, at, create, make_unreadable, map, on_device, pin, request, restart, retired,
     set_remap, start, task, text,
 };
+use crate::live_moves::finish;
 use crate::moves::begin;
 use crate::snapshots::writer;
 use crate::support::Host;
@@ -42,7 +43,7 @@ async fn with_sealed_copy() -> Host {
     create(&from, request("data")).await;
     from.engine().prepare_leaving("data", true).unwrap();
     let incoming = begin(&from, &to, "move", Arc::default()).unwrap();
-    incoming.finish().unwrap();
+    finish(&from, &incoming).unwrap();
     to
 }
 

@@ -2,11 +2,10 @@
 
 use super::frame::invalid;
 use super::metadata::{Metadata, set_nocow};
-use super::seal::{Outline, open_uncached};
-use super::send::{read, seek, stamp, walk};
+use super::send::{read, stamp, walk};
 use super::stack::{self, LastWrite, Level, Stack, identity, last_write};
-use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Hashed, Step, Transfer, Written, digest};
-use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags, SeekFrom};
+use super::{BLOCK, Blocks, Frame, Hash, Hashed, Step, Transfer, Written, digest, fast_hash};
+use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -42,14 +41,12 @@ pub(crate) struct Receiver {
     files: BTreeMap<Hash, Held>,
     pass: u32,
     pub(crate) written: Written,
-    pub(crate) block_hash: BlockHash,
 }
 
 /// The frames of one pass.
 struct Input<'a, R> {
     stream: &'a mut R,
     transfer: &'a Transfer,
-    block_hash: BlockHash,
     /// Before the last pass, a file's metadata may have been read in the middle of a change.
     is_last: bool,
 }
@@ -120,11 +117,11 @@ impl Receiver {
             files: BTreeMap::new(),
             pass: 0,
             written: Written::default(),
-            block_hash: BlockHash::default(),
         }
     }
 
     /// Reads and applies one pass. Nothing is synced.
+    #[cfg(test)]
     pub(crate) fn pass(
         &mut self,
         stream: &mut impl Read,
@@ -146,7 +143,6 @@ impl Receiver {
         let mut input = Input {
             stream,
             transfer,
-            block_hash: self.block_hash,
             is_last,
         };
         let mut stack = Stack::new();
@@ -184,58 +180,25 @@ impl Receiver {
         Some(self.files.get(key)?.last_write.inode)
     }
 
-    /// Fails unless the files are as the last pass has left them. With `reads`, their bytes are read from the disk.
-    pub(crate) fn verify(&self, reads: bool, step: Step<'_>) -> io::Result<Outline> {
+    /// Fails unless the files are as the last pass has left them.
+    pub(crate) fn verify(&self, step: Step<'_>) -> io::Result<()> {
         let by_inode = BTreeMap::from_iter(self.files.values().map(|it| (it.last_write.inode, it)));
         let mut unseen = BTreeSet::from_iter(by_inode.keys().copied());
-        let mut outline = Outline::default();
         walk(&self.root, &|| false, |found| {
             step()?;
             let Some(found) = found else { return Ok(()) };
-            outline.add(&found);
             let stat = found.stat;
             if stat.is_dir() {
                 return Ok(());
             }
             let held = by_inode.get(&stat.ino());
-            let held =
-                (held.filter(|it| it.last_write == last_write(stat))).ok_or_else(disturbed)?;
-            if unseen.remove(&stat.ino()) && reads && stat.is_file() {
-                self.read_back(&open_uncached(found.file)?, stat.len(), &held.blocks, step)?;
-            }
+            (held.filter(|it| it.last_write == last_write(stat))).ok_or_else(disturbed)?;
+            unseen.remove(&stat.ino());
             Ok(())
         })?;
-        unseen.is_empty().then_some(outline).ok_or_else(|| {
+        unseen.is_empty().then_some(()).ok_or_else(|| {
             io::Error::other("another program has removed a file of the copy: try again")
         })
-    }
-
-    fn read_back(&self, file: &File, size: u64, blocks: &Blocks, step: Step<'_>) -> io::Result<()> {
-        let (mut blocks, mut next) = (blocks.iter().peekable(), 0);
-        loop {
-            step()?;
-            let data = seek(file, SeekFrom::Data(size.min(next * BLOCK)))?.map(|it| it / BLOCK);
-            let Some(number) = data
-                .into_iter()
-                .chain(blocks.peek().map(|it| it.number))
-                .min()
-            else {
-                return Ok(());
-            };
-            let offset = number.saturating_mul(BLOCK);
-            let data = read(file, offset, size.saturating_sub(offset).min(BLOCK))?;
-            let is_equal = match blocks.next_if(|it| it.number == number) {
-                Some(block) => self.block_hash.of(&data) == block.hash,
-                // A file system may report a hole as data.
-                None => data.iter().all(|it| *it == 0),
-            };
-            if !is_equal {
-                return Err(io::Error::other(
-                    "the new host's disk has changed its copy: check that disk, or choose another node",
-                ));
-            }
-            next = number + 1;
-        }
     }
 
     fn apply(
@@ -419,7 +382,7 @@ fn receive_blocks(
                 }
                 write(file, offset, &data, is_sparse)?;
                 file.read_exact_at(&mut data, offset)?;
-                blocks.insert(number, input.block_hash.of(&data));
+                blocks.insert(number, fast_hash(&data));
                 input.transfer.bytes.fetch_add(length, Relaxed);
                 written += 1;
                 if written.is_multiple_of(BLOCKS_PER_WRITEBACK) {

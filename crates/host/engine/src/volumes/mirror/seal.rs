@@ -61,7 +61,7 @@ impl Outline {
         Ok(outline)
     }
 
-    pub(super) fn add(&mut self, Found { path, stat, .. }: &Found<'_>) {
+    fn add(&mut self, Found { path, stat, .. }: &Found<'_>) {
         let access = [stat.mode(), stat.uid(), stat.gid()].map(u32::to_be_bytes);
         let written = match stat.is_dir() {
             true => [0; 3],

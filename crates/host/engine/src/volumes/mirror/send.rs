@@ -4,7 +4,7 @@ use super::directories::Directories;
 use super::in_flight::InFlight;
 use super::metadata::Metadata;
 use super::stack::{self, Stack, identity};
-use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Hashed, PARTS, Partial, Writes, digest, hash};
+use super::{BLOCK, Blocks, Frame, Hash, Hashed, PARTS, Partial, Writes, digest, fast_hash, hash};
 use rustix::fs::{OFlags, SeekFrom};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -62,7 +62,6 @@ pub(crate) struct Sender {
     pub(crate) may_skip: bool,
     /// See [`are_writers_paused`].
     pub(crate) resumes_at: Option<Instant>,
-    pub(crate) block_hash: BlockHash,
     pub(crate) partial: Option<Partial>,
     /// The tracked writes, for a copy that is not partial. The caller calls [`Writes::begin_pass`] before each pass.
     pub(crate) writes: Writes,
@@ -361,18 +360,17 @@ impl Sender {
             let all = written.ranges().iter().chain(due.ranges()).map(parts);
             let wanted = BlockSet::from_iter(all.chain(resized));
             if !wanted.ranges().is_empty() {
-                let (file, hash) = (stack::reopen(found.file, OFlags::RDONLY)?, self.block_hash);
-                let new = send_blocks(&file, now.size, wanted.ranges(), &sent.blocks, hash, out)?;
+                let file = stack::reopen(found.file, OFlags::RDONLY)?;
+                let new = send_blocks(&file, now.size, wanted.ranges(), &sent.blocks, out)?;
                 let old = std::mem::replace(&mut sent.blocks, new);
-                let mut differing = differing([&old, &sent.blocks], &due, now.size, hash);
+                let mut differing = differing([&old, &sent.blocks], &due, now.size);
                 differing.retain(|block| !written.contains(*block));
                 self.writes.judge(&file, &differing)?;
             }
         } else if sent.stamp != stamp(stat) {
             let file = stack::reopen(found.file, OFlags::RDONLY)?;
             let is_trusted = is_trusted(&file);
-            let (size, hash) = (stat.len(), self.block_hash);
-            sent.blocks = send_blocks(&file, size, &[WHOLE], &sent.blocks, hash, out)?;
+            sent.blocks = send_blocks(&file, stat.len(), &[WHOLE], &sent.blocks, out)?;
             sent.stamp = if is_trusted { stamp(stat) } else { 0 };
         }
         Frame::End(digest(&sent.blocks)).write(out)
@@ -386,14 +384,14 @@ fn parts(blocks: &Range<u64>) -> Range<u64> {
 
 /// Returns the blocks in `among` in which two readings of a file differ. Both `among` and the result count in the server's
 /// blocks.
-fn differing(readings: [&Blocks; 2], among: &BlockSet, size: u64, hash: BlockHash) -> Vec<u64> {
+fn differing(readings: [&Blocks; 2], among: &BlockSet, size: u64) -> Vec<u64> {
     let differs = |number: &u64| {
         let [old, new] = readings.map(|all| {
             let position = all.binary_search_by_key(number, |it| it.number);
             position.ok().map(|it| all[it].hash)
         });
         // A file system may report a hole as data, and later as a hole again.
-        let zeros = || hash.of(&vec![0; (size - number * BLOCK).min(BLOCK) as usize]);
+        let zeros = || fast_hash(&vec![0; (size - number * BLOCK).min(BLOCK) as usize]);
         old != new && old.unwrap_or_else(zeros) != new.unwrap_or_else(zeros)
     };
     let numbers = among.ranges().iter().flat_map(parts);
@@ -427,7 +425,6 @@ fn send_blocks(
     size: u64,
     wanted: &[Range<u64>],
     old: &[Hashed],
-    block_hash: BlockHash,
     out: &mut impl Write,
 ) -> io::Result<Blocks> {
     let (mut blocks, mut old) = (Vec::new(), old.iter().peekable());
@@ -452,7 +449,7 @@ fn send_blocks(
             let data = read(file, offset, end - offset)?;
             let block = Hashed {
                 number,
-                hash: block_hash.of(&data),
+                hash: fast_hash(&data),
             };
             while let Some(gone) = old.next_if(|it| it.number < number) {
                 Frame::Hole(gone.number).write(out)?;

@@ -3,7 +3,7 @@
 use super::area::{Area, size};
 use crate::contents::FilesError;
 use crate::volumes::mirror::{
-    self, BUFFER, BlockHash, Cloner, INODES, Partial, Receiver, Sender, Transfer, Written,
+    self, BUFFER, Cloner, INODES, Partial, Receiver, Sender, Transfer, Written,
 };
 use rustix::mount::OpenTreeFlags;
 use std::fs::File;
@@ -104,8 +104,7 @@ impl Copier {
         let method = match partial.is_none() && mirror::can_clone(&source, &root) {
             true => Method::Reflinks(Cloner::new(root, inodes)),
             false => {
-                let (mut sender, mut receiver) = (Sender::default(), Receiver::new(root, inodes));
-                (sender.block_hash, receiver.block_hash) = (BlockHash::Blake3, BlockHash::Blake3);
+                let (mut sender, receiver) = (Sender::default(), Receiver::new(root, inodes));
                 sender.partial = partial;
                 Method::Blocks(Box::new(sender), receiver)
             }
@@ -314,7 +313,7 @@ pub(super) fn check_skipped(copiers: &mut [Copier], area: &Area) -> Result<(), F
         if copier.allow_skipping(false)
             && let Method::Blocks(_, receiver) = &copier.method
         {
-            let verified = receiver.verify(false, &|| area.step());
+            let verified = receiver.verify(&|| area.step());
             verified.map_err(|error| explain(&copier.name, error))?;
         }
     }

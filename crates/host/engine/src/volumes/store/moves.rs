@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! <data root>/incoming/.rounds-<hash>      a temporary standby copy, which the next daemon continues
-//! <data root>/incoming/.partial-<random>   the same from an older host; the next daemon deletes it
+//! <data root>/incoming/.partial-<random>   the same, left by an earlier version; it is deleted
 //! <data root>/incoming/<name>/<move>       a sealed copy: a complete, marked volume that is not installed yet
 //! <data root>/volumes/<name>/leaving       the last copy has begun, so no container may start with the volume
 //! ```
@@ -111,12 +111,6 @@ impl Store {
         Ok(self.paths.incoming().join(name).join(id))
     }
 
-    /// A new path for a partial copy.
-    pub(crate) fn partial_copy(&self) -> io::Result<PathBuf> {
-        let name = format!("{PARTIAL}{}", crate::create::new_id()?);
-        Ok(self.paths.incoming().join(name))
-    }
-
     pub(crate) fn discard_partial(&self, directory: &Path) {
         if self.paths.discard_copy(directory).is_ok() {
             return;
@@ -135,7 +129,7 @@ impl Store {
         let _ = std::thread::Builder::new().spawn(delete);
     }
 
-    /// Deletes the partial copies of an earlier daemon.
+    /// Deletes the partial copies that earlier versions have left.
     pub(super) fn discard_partials(&self) {
         let entries = fs::read_dir(self.paths.incoming()).into_iter().flatten();
         for entry in entries.flatten() {

@@ -288,6 +288,6 @@ fn the_receiver_of_an_older_move() {
                 &Transfer::default(),
             )?;
         }
-        receiver.verify(true, &|| Ok(())).map(drop)
+        receiver.verify(&|| Ok(()))
     });
 }

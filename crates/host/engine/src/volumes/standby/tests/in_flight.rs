@@ -79,7 +79,7 @@ impl Drop for Slow {
 #[test]
 fn a_write_that_outlasts_a_pass_reaches_the_copy() {
     let mut wrong = Vec::new();
-    // Moves from older hosts copy blocks on every file system.
+    // XFS may have been made without reflinks.
     for (kind, copies_blocks) in [("ext4", true), ("xfs", true), ("xfs", false)] {
         let Some(disk) = Disk::new(kind) else { return };
         let Some(slow) = Slow::new(&disk) else { return };

@@ -81,7 +81,7 @@ pub(super) struct Primary {
     pub(super) other: Option<Index>,
     /// For rounds without a snapshot.
     tree: LiveTree,
-    /// Whether it uses no reflinks, like a move from an older host.
+    /// Whether it uses no reflinks, even if its file system has them.
     pub(super) copies_blocks: bool,
 }
 
