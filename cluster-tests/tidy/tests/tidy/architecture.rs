@@ -67,8 +67,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("network", &["notation", "disk", "metrics", "model"]),
     ("volume-fs", &["disk", "reserve", "rooted", "sandbox"]),
     (
+        "volume-copy",
+        &["disk", "reserve", "rooted", "sandbox", "volume-fs"],
+    ),
+    (
         "engine",
         &[
+            "volume-copy",
             "volume-fs",
             "disk",
             "reserve",

@@ -18,8 +18,7 @@
 //! | | [`lease`] | The deadline for writing to a volume that another host may take over |
 //! | Mounting | [`device`], [`subpath`], [`image`] | A driver's file system, a part of a volume, and an image as a mount |
 //! | | [`copy`], [`mount_points`] | The image's files for an empty volume, and the files on which uploads are mounted |
-//! | Copying | [`mirror`] | The passes over a changing tree, its listings and its hashes, for the two below |
-//! | | [`snapshot`] | A copy at one point in time on this host, for an export, a backup or a round |
+//! | Copying, with [`volume_copy`] | [`snapshot`] | A copy at one point in time on this host, for an export, a backup or a round |
 //! | | [`standby`] | Copies of other hosts' volumes, by rounds or synchronously; moves and takeovers |
 //!
 //! `store` uses `mark`, `subpath` and `standby`, and those three also use it: for the mode of its files, to clear a
@@ -31,16 +30,13 @@ mod device;
 pub(crate) mod image;
 pub(crate) mod lease;
 mod mark;
-mod mirror;
 pub(crate) mod mount_points;
 mod snapshot;
 mod standby;
 mod store;
 pub(crate) mod subpath;
 
-pub(crate) use copy::KEPT_ATTRIBUTES;
 pub use mark::VolumeMark;
-pub use mirror::Transfer;
 pub(crate) use snapshot::Pauses;
 pub use snapshot::{PreparedSnapshot, RestoreTest, Snapshot};
 pub use standby::{
@@ -49,6 +45,8 @@ pub use standby::{
 };
 pub use store::DiskWatches;
 pub(crate) use store::{Servers, Store};
+pub(crate) use volume_copy::KEPT_ATTRIBUTES;
+pub use volume_copy::mirror::Transfer;
 
 use crate::clock;
 use crate::config::{ContainerConfig, MountConfig, MountKind, VolumeMount};

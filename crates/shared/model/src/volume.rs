@@ -12,7 +12,7 @@
 //! | Keeps tasks with their volumes | `scheduler::place::tied`, `orchestrator::claims` |
 //! | Carries reports and orders | `manager::volume_orders`, `node::volume_link` |
 //! | Obeys the orders | `node::{moves, standbys, backups}` |
-//! | Copies the files | `engine::volumes` |
+//! | Copies the files | `engine::volumes`, with `volume_copy` |
 //! | Tests all of them together, under faults | `sim::volumes` |
 
 pub mod backup;

@@ -13,10 +13,8 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use volume_copy::KEPT_ATTRIBUTES;
 
-/// Extended attributes that are preserved when a file is copied.
-pub(crate) const KEPT_ATTRIBUTES: [&[u8]; 3] =
-    [b"user.", b"security.capability", b"system.posix_acl_"];
 /// Maximum directory depth, far above that of real images.
 const MAX_DEPTH: usize = 256;
 /// The flags that open a directory to copy from or to.

@@ -21,7 +21,6 @@ pub(super) use kept::{KeptSnapshot, Version};
 pub(crate) use pauses::Pauses;
 pub use restore_test::RestoreTest;
 
-use super::mirror::{Hash, fingerprint};
 use crate::clock;
 use crate::container::Container;
 use crate::contents::{FilesError, refuse_device};
@@ -41,6 +40,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
+use volume_copy::mirror::{Hash, fingerprint};
 use volume_fs::changes::{Baseline, PartialCopy};
 use writers::Probes;
 

@@ -1,54 +1,31 @@
-//! Standby copies: one complete snapshot of a group of another host's volumes, which each round replaces.
-//!
-//! ```text
-//! <data root>/standbys/<id>/standby.json        the record; replacing it commits round <n>
-//!                           listing.<n>         the names, metadata and digests of that round's trees
-//!                           files/<name>        the content of a regular file
-//!                           files/<name>.sums   the hashes of its pages; they count only if they match the listing
-//!                           round.<n>/          new files, and changed pages at their offsets, under the same names
-//!                           round.<n>/journal   what of that belongs in `files`; deleted once it is there
-//!                           damaged             while it exists, the copy counts as no copy
-//!                           read-back           how far the daily reading has come
-//!                           trees/<volume>/     while it is reserved: the volume, made of hard links to `files`, and its seal
-//! ```
-//! Nothing in `files` changes before a round is verified, synced and committed. Before each use of the copy, the journal is
-//! applied, which can be repeated, and a [`check`] runs. A round fetches whatever the check has found damaged. The trees are
-//! made only for a takeover, so no round acts on a path that the peer chose.
+//! This host's standby copies: their locks, their sources, and their takeovers. [`volume_copy::standby`] has their files and
+//! the rounds.
 //!
 //! A move to a host without a standby uses the same rounds: [`live`] serves them from the volume itself, and [`incoming`]
 //! keeps a temporary copy. A former primary begins its copy from its own disk ([`seed`]). A synchronous copy is [`streamed`],
 //! and [`convert`] changes a copy from one format to the other.
 
-mod check;
 mod compare;
 mod convert;
 mod incoming;
-mod journal;
 mod live;
 mod read_back;
-mod receive;
-mod record;
 mod seed;
 mod source;
-mod staging;
 mod streamed;
 mod takeover;
-#[cfg(test)]
-mod tests;
-mod wire;
 
 pub use incoming::IncomingCopy;
 pub use live::MoveSource;
-pub use read_back::{ReadBack, ReadBackStep};
+pub use read_back::ReadBackStep;
 pub use source::{RoundOptions, StandbySource};
+pub use volume_copy::standby::read_back::ReadBack;
 pub use volume_fs::Urgency;
 
 use super::Transfer;
 use crate::engine::Engine;
 use crate::paths::Paths;
 use isolation::lock;
-use record::Record;
-use staging::Progress;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
@@ -57,6 +34,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
+use volume_copy::standby::record::{self, Record};
+use volume_copy::standby::staging::Progress;
+use volume_copy::standby::{check, receive, remove, wire};
 
 /// The most bytes of a copy's ID, which is a file name.
 const MAX_ID: usize = 128;
@@ -105,24 +85,6 @@ pub(super) struct Standbys {
 
 fn is_id(id: &str) -> bool {
     (1..=MAX_ID).contains(&id.len()) && id.bytes().all(|it| it.is_ascii_alphanumeric())
-}
-
-fn remove(path: &Path) -> io::Result<()> {
-    match rooted::remove_tree(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
-}
-
-/// Removes the entries of a directory whose names are not wanted.
-fn retain(directory: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<()> {
-    for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        if !is_wanted(&entry.file_name().to_string_lossy()) {
-            remove(&entry.path())?;
-        }
-    }
-    Ok(())
 }
 
 impl Standbys {
@@ -251,7 +213,7 @@ impl Engine {
             if had != takeover::as_copies(id, directory) {
                 self.0.volumes.note_change();
             }
-            ran.map_err(super::mirror::explain)?;
+            ran.map_err(volume_copy::mirror::explain)?;
             tracing::info!(
                 id,
                 volumes = volumes.join(","),

@@ -2,9 +2,6 @@
 
 use super::area::{Area, size};
 use crate::contents::FilesError;
-use crate::volumes::mirror::{
-    self, BUFFER, Cloner, INODES, Partial, Receiver, Sender, Transfer, Written,
-};
 use rustix::mount::OpenTreeFlags;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read};
@@ -14,6 +11,9 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use volume_copy::mirror::{
+    self, BUFFER, Cloner, INODES, Partial, Receiver, Sender, Transfer, Written,
+};
 use volume_fs::changes::{Baseline, PartialCopy};
 
 /// The name of a volume's content, and of its copy.

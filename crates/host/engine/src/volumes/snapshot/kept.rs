@@ -4,12 +4,12 @@ use super::area::Area;
 use super::{PreparedSnapshot, copier};
 use crate::contents::FilesError;
 use crate::volumes::Volume;
-use crate::volumes::mirror::{Basis, Index, identity};
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
+use volume_copy::mirror::{Basis, Index, identity};
 
 /// A snapshot that can be brought up to date. Its files are deleted when it is dropped.
 pub(crate) struct KeptSnapshot {

@@ -133,7 +133,7 @@ impl Engine {
             // The size of a backup includes the holes of its files, so the space that the volumes occupy is used if it is less.
             let mut occupied = 0;
             for name in &volumes {
-                occupied += crate::volumes::mirror::measure(&std::fs::File::open(
+                occupied += volume_copy::mirror::measure(&std::fs::File::open(
                     engine.volume(name)?.volume.mountpoint,
                 )?)?;
             }

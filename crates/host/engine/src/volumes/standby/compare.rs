@@ -1,8 +1,7 @@
 //! Compares a synchronous copy with its volumes. Unlike the copy's own hashes, this also covers what was written very recently.
 
-use super::read_back::{INTERVAL, LOOK_AGAIN};
-use super::record::{self, Moment, Record};
-use super::{check, step};
+use super::read_back::LOOK_AGAIN;
+use super::step;
 use crate::engine::Engine;
 use crate::volumes::Transfer;
 use isolation::lock;
@@ -10,6 +9,9 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
+use volume_copy::standby::check;
+use volume_copy::standby::read_back::INTERVAL;
+use volume_copy::standby::record::{self, Moment, Record};
 use volume_fs::Urgency;
 
 /// The file that records when the daily comparison last ended. If it is lost, the comparison only runs again sooner.

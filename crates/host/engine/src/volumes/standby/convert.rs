@@ -1,13 +1,14 @@
 //! Changes a copy between the format of rounds and that of streams. The copy stays complete throughout: replacing its record
 //! commits the new format, and what is left of the old one is removed afterwards. All of this needs the copy's lock.
 
+use super::Standbys;
 use super::compare::COMPARED;
-use super::record::{RECORD, Record, TREES};
 use super::streamed::{NEXT, new_record};
-use super::takeover::{self, tree};
-use super::{Standbys, check, remove, retain};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
+use volume_copy::standby::record::{RECORD, Record, TREES};
+use volume_copy::standby::trees::{self, tree};
+use volume_copy::standby::{check, remove, retain};
 
 /// A subdirectory of a synchronous copy that is changing to rounds. It holds the new copy until its first round is committed.
 const ROUNDS: &str = "rounds";
@@ -35,7 +36,7 @@ pub(super) fn prepare_for_streams(directory: &Path, volumes: &[String]) -> io::R
         let has_files =
             record.snapshot.is_some() && check::read_listing(directory, record.round)?.is_some();
         match has_files {
-            true => drop(takeover::build(directory, &record, true)?),
+            true => drop(trees::build(directory, &record, true)?),
             false => record = new_record(volumes),
         }
         let damage = check::damage(directory).filter(|_| has_files);

@@ -3,15 +3,8 @@
 //! The temporary copy is in `incoming/`, where nothing lists, reserves or retires it. It never has the only copy of a write,
 //! since the claim moves only after the copy is sealed. So it may be deleted at any time.
 
-use super::check::{self, Depth, Stored};
-use super::read_back::read_file;
-use super::receive::Round;
-use super::record::{Contents, FILES, Record, file_name};
-use super::staging::Progress;
-use super::wire::Kind;
-use super::{remove, step, takeover};
+use super::{step, takeover};
 use crate::engine::Engine;
-use crate::volumes::mirror::{self, SHORT_READING, Transfer, explain, hash};
 use isolation::lock;
 use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
@@ -19,6 +12,15 @@ use std::path::Path;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
+use volume_copy::mirror::{self, SHORT_READING, Transfer, explain, hash};
+use volume_copy::standby::check::{self, Depth, Stored};
+use volume_copy::standby::read_back::read_file;
+use volume_copy::standby::receive::Round;
+use volume_copy::standby::record::{Contents, FILES, Record, file_name};
+use volume_copy::standby::remove;
+use volume_copy::standby::staging::Progress;
+use volume_copy::standby::trees;
+use volume_copy::standby::wire::Kind;
 
 /// The prefix of the name of a temporary copy's directory. No volume's name begins like this.
 const PREFIX: &str = ".rounds-";
@@ -113,16 +115,16 @@ impl IncomingCopy {
             self.round(Kind::Last, socket, directory, progress)?;
             let record = Record::read(directory)?.unwrap_or_default();
             let (contents, is_small) =
-                takeover::build_in_steps(directory, &record, false, &|| step(&self.transfer))?;
+                trees::build_in_steps(directory, &record, false, &|| step(&self.transfer))?;
             // The copy is compared after the seal is written. In the other order, the seal could vouch for damage that occurred
             // in between.
             if is_small {
                 verify(directory, &contents)?;
             }
-            let volume = takeover::volume(directory, &record, &self.volume)
-                .ok_or_else(takeover::incomplete)?;
+            let volume =
+                takeover::volume(directory, &record, &self.volume).ok_or_else(trees::incomplete)?;
             store.seal(
-                &takeover::tree(directory, &self.volume),
+                &trees::tree(directory, &self.volume),
                 &volume,
                 &self.id,
                 &self.transfer,

@@ -1,16 +1,16 @@
 //! The source of a move. It serves rounds from the volume itself, so it needs neither room for a snapshot nor a pause.
 
-use super::record::Description;
 use super::source::PERIOD;
-use super::wire::{self, Header, Kind};
 use crate::engine::Engine;
-use crate::volumes::mirror::{self, BUFFER, Fields, Frame, Index, LiveTree};
 use crate::volumes::store::Leaving;
 use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
+use volume_copy::mirror::{self, BUFFER, Fields, Frame, Index, LiveTree};
+use volume_copy::standby::record::Description;
+use volume_copy::standby::wire::{self, Header, Kind};
 use volume_fs::Server;
 
 /// How long a last round may spend reading the whole volume again, after a restart has lost its hashes. It needs a limit of its

@@ -3,16 +3,17 @@
 //! This is a live round from this host to itself. It only reads the old copies. A live round commits no snapshot, so their data
 //! cannot take over before a round from the primary has confirmed it.
 
-use super::record::{Description, Record};
-use super::wire::{self, Header, Kind};
-use super::{receive, staging, step};
+use super::step;
 use crate::engine::Engine;
 use crate::volumes::copies::RETIRED_LABEL;
-use crate::volumes::mirror::{BUFFER, Basis, Index};
 use crate::volumes::{Transfer, VolumeMark};
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter};
 use std::os::unix::net::UnixStream;
+use volume_copy::mirror::{BUFFER, Basis, Index};
+use volume_copy::standby::record::{Description, Record};
+use volume_copy::standby::wire::{self, Header, Kind};
+use volume_copy::standby::{receive, staging};
 
 fn serve(socket: &UnixStream, volumes: &[String], indexes: &[Index]) -> io::Result<()> {
     let header = Header {

@@ -3,11 +3,8 @@
 //! Usually there is one snapshot, which each round brings up to date. While a slow standby reads it, the other standbys get a
 //! second snapshot. If there is no room for that, the slow standby's round fails, and its next round continues the transfer.
 
-use super::record::Description;
-use super::wire::{self, Header, Kind};
 use crate::contents::FilesError;
 use crate::engine::Engine;
-use crate::volumes::mirror::{BUFFER, Frame};
 use crate::volumes::snapshot::{KeptSnapshot, Version};
 use crate::volumes::store::{LastRound, Leaving};
 use futures_util::future::BoxFuture;
@@ -21,6 +18,9 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, watch};
+use volume_copy::mirror::{BUFFER, Frame};
+use volume_copy::standby::record::Description;
+use volume_copy::standby::wire::{self, Header, Kind};
 
 /// The most snapshots of one source. Without reflinks, each is a full copy.
 const MAX_SNAPSHOTS: usize = 3;

@@ -10,13 +10,9 @@
 //! A round of a synchronous copy carries no files. The primary waits until this host's disk has all changes, and then sends
 //! what the record needs.
 
-use super::record::{Committed, Moment, Record};
-use super::takeover::{self, tree};
-use super::wire::{self, Header};
-use super::{RoundOptions, Standbys, check, convert, remove, step};
+use super::{RoundOptions, Standbys, convert, step};
 use crate::engine::Engine;
 use crate::volumes::Transfer;
-use crate::volumes::mirror::{self, Fields, Frame, seal};
 use crate::volumes::store::{LastStreamedRound, Leaving};
 use isolation::lock;
 use std::collections::btree_map::Entry;
@@ -28,6 +24,11 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use volume_copy::mirror::{self, Fields, Frame, seal};
+use volume_copy::standby::record::{Committed, Moment, Record};
+use volume_copy::standby::trees::{self, are_directories, has_trees, tree};
+use volume_copy::standby::wire::{self, Header};
+use volume_copy::standby::{check, remove};
 use volume_fs::{Comparisons, Replica};
 
 pub(super) const NEXT: &str = "next";
@@ -97,16 +98,6 @@ impl Standbys {
         (replicas.values()).try_for_each(|it| lock(it).settle(until))?;
         remove(&next)
     }
-}
-
-/// Whether each volume has caught up at some time.
-pub(super) fn has_trees(directory: &Path, record: &Record) -> io::Result<bool> {
-    let paths = record.volumes.keys().map(|name| tree(directory, name));
-    are_directories(paths.map(|it| it.join("_data")))
-}
-
-fn are_directories(mut paths: impl Iterator<Item = PathBuf>) -> io::Result<bool> {
-    paths.try_fold(true, |all, path| Ok(all && disk::is_dir(&path)?))
 }
 
 pub(super) fn new_record(volumes: &[String]) -> Record {
@@ -192,7 +183,7 @@ impl Engine {
             Ok(())
         })?;
         let (replica, former) = (
-            found.ok_or_else(takeover::incomplete)?,
+            found.ok_or_else(trees::incomplete)?,
             self.former_volume(name),
         );
         let similar = former.as_ref().map(|it| rooted::proc_path(it, b""));
@@ -337,7 +328,7 @@ impl Engine {
                 // Somebody has deleted the record or a tree, so the copy must catch up again.
                 return standbys
                     .end_streams(directory)
-                    .and(Err(takeover::incomplete()));
+                    .and(Err(trees::incomplete()));
             };
             if !volumes.keys().eq(old.volumes.keys()) || term.len() > wire::MAX_TERM {
                 return Err(mirror::invalid());

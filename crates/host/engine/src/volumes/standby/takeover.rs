@@ -1,25 +1,25 @@
 //! Turns a standby copy into volumes. Reserving the copy builds a tree for each volume, and one rename installs each tree.
 
-use super::check::{self, Depth};
-use super::record::{Contents, FILES, Record, TREES};
-use super::{Standbys, remove};
+use super::Standbys;
 use crate::engine::Engine;
 use crate::volumes::Volume;
 use crate::volumes::copies::{as_retired, write_unmarked_chain};
-use crate::volumes::mirror::seal::{self, Outline};
-use crate::volumes::mirror::{Step, Transfer, listing};
 use model::volume::copies::VolumeCopy;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use volume_copy::mirror::seal;
+use volume_copy::mirror::{Step, Transfer};
+use volume_copy::standby::check;
+use volume_copy::standby::record::{FILES, Record, TREES};
+use volume_copy::standby::remove;
+use volume_copy::standby::trees::{build, build_in_steps, has_trees, incomplete, read_for, tree};
 
 /// The mark for which a copy is reserved while it is being retired. It cannot be a real mark, because those have no spaces.
 const RETIRING: &str = "its retirement";
-/// The directory in [`TREES`] for [`listing::build`]. No volume's name begins like this.
-const SCRATCH: &str = ".scratch";
 
 /// A standby copy that is reserved for a takeover.
 pub(crate) struct Reservation {
@@ -27,96 +27,6 @@ pub(crate) struct Reservation {
     pub(crate) id: String,
     /// The mark that its volumes will get.
     pub(crate) mark: String,
-}
-
-pub(super) fn incomplete() -> io::Error {
-    io::Error::other(
-        "the standby has no complete copy: wait for its first round, or choose another node",
-    )
-}
-
-fn damaged(damage: &str) -> io::Error {
-    io::Error::other(format!(
-        "the standby copy is damaged ({damage}): bring its primary back, which repairs it, or use another standby or a backup"
-    ))
-}
-
-pub(super) fn tree(directory: &Path, name: &str) -> PathBuf {
-    directory.join(TREES).join(name)
-}
-
-/// Checks a copy that is not reserved, and builds its trees durably. With `salvages`, a damaged copy is accepted: the trees get
-/// what is left of it, and no seals. Returns the copy's contents, and whether the seals cover the files' bytes.
-pub(super) fn build(
-    directory: &Path,
-    record: &Record,
-    salvages: bool,
-) -> io::Result<(Contents, bool)> {
-    build_in_steps(directory, record, salvages, &|| Ok(()))
-}
-
-/// As [`build`], with a step for each file. The leader ends a move that shows no progress while its tasks are stopped.
-pub(super) fn build_in_steps(
-    directory: &Path,
-    record: &Record,
-    salvages: bool,
-    step: Step<'_>,
-) -> io::Result<(Contents, bool)> {
-    if record.snapshot.is_none() {
-        return Err(incomplete());
-    }
-    if record.is_streamed {
-        if let Some(damage) = check::damage_of(directory, record).filter(|_| !salvages) {
-            return Err(damaged(&damage));
-        }
-        let is_whole = super::streamed::has_trees(directory, record)?;
-        return is_whole.then(Default::default).ok_or_else(incomplete);
-    }
-    let (contents, damage) = check::copy(directory, record, Depth::Unknown, step)?;
-    if let Some(damage) = damage.filter(|_| !salvages || contents.listing.is_empty()) {
-        return Err(damaged(&damage));
-    }
-    disk::create_private_dir(&directory.join(FILES))?;
-    let stored = BTreeMap::from_iter(
-        contents
-            .files
-            .iter()
-            .map(|it| it.key)
-            .zip(contents.names.iter().copied()),
-    );
-    let make = |path: PathBuf| disk::create_private_dir(&path).and_then(|()| File::open(path));
-    let (store, scratch) = (
-        File::open(directory.join(FILES))?,
-        make(tree(directory, SCRATCH))?,
-    );
-    let mut rest = &contents.listing[..];
-    for name in record.volumes.keys() {
-        let root = make(tree(directory, name).join("_data"))?;
-        listing::build(&mut rest, root, &store, &stored, &scratch, salvages, step)?;
-    }
-    remove(&tree(directory, SCRATCH))?;
-    rustix::fs::syncfs(store)?;
-    let mut is_small = !salvages;
-    for name in record.volumes.keys().filter(|_| !salvages) {
-        let tree = tree(directory, name);
-        let outline = Outline::of(&tree, step)?;
-        outline.write_seal(&tree)?;
-        is_small &= outline.is_small();
-    }
-    Ok((contents, is_small))
-}
-
-/// Reads as much of a copy that is not reserved as the time allows, and notes any damage.
-pub(super) fn read_for(directory: &Path, record: &Record, limit: Duration) -> io::Result<()> {
-    let end = Instant::now() + limit;
-    let step = || match Instant::now() < end {
-        true => Ok(()),
-        false => Err(io::ErrorKind::TimedOut.into()),
-    };
-    match check::copy(directory, record, Depth::All, &step) {
-        Err(error) if error.kind() == io::ErrorKind::TimedOut => Ok(()),
-        read => read.map(drop),
-    }
 }
 
 /// The volumes of a reserved copy that are not installed.
@@ -352,7 +262,7 @@ impl Engine {
             // A synchronous copy whose record was replaced has its data, but no snapshot.
             let has_data = record.snapshot.is_some()
                 || record.reserved_for.is_some()
-                || (record.is_streamed && super::streamed::has_trees(directory, &record)?);
+                || (record.is_streamed && has_trees(directory, &record)?);
             if !has_data {
                 return store.standbys.discard(directory);
             }

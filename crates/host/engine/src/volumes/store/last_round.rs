@@ -9,12 +9,12 @@ use super::lock;
 use crate::engine::Engine;
 use crate::volumes::VolumeMark;
 use crate::volumes::copies::RETIRED_LABEL;
-use crate::volumes::mirror::{Hash, fingerprint, fingerprint_and_last_change, is_contained};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
+use volume_copy::mirror::{Hash, fingerprint, fingerprint_and_last_change, is_contained};
 
 const LAST_ROUND: &str = "last-round";
 /// An empty file that exists during a comparison. A container's mount removes it too, which voids the comparison.

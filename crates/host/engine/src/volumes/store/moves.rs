@@ -15,7 +15,6 @@ use crate::files;
 use crate::record::Phase;
 use crate::volumes::copies::{RETIRED_LABEL, as_retired, write_chain};
 use crate::volumes::mark::MARK;
-use crate::volumes::mirror::{identity, seal};
 use crate::volumes::{ANONYMOUS_LABEL, Transfer, Volume, VolumeMark, event};
 use rustix::fs::{CWD, RenameFlags};
 use std::fs::{self, File};
@@ -23,6 +22,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use volume_copy::mirror::{identity, seal};
 
 const LEAVING: &str = "leaving";
 /// The prefix of the name of a partial copy's directory. No volume's name begins like this.
