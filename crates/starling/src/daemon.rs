@@ -81,6 +81,7 @@ fn report(result: anyhow::Result<()>) -> i32 {
 fn validate(config: &Config) -> anyhow::Result<()> {
     // Other users cannot enter the exec root, nor start a daemon.
     if nix::unistd::geteuid().is_root() {
+        node::swarm::Hold::check(&config.data_root, config.release).map_err(anyhow::Error::msg)?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
