@@ -48,7 +48,7 @@ touch -d '1 hour ago' "$host/data/volumes/data/catalog"
 counted "the first of an hour" back_up
 counted ls starling volume backup ls -q data
 oldest=$(head -n $((count / 3)) "$scratch/output")
-counted check starling volume backup check data
+counted check starling volume backup verify --read-data data
 # shellcheck disable=SC2086 # words on purpose
 counted "pruning a third" starling volume backup rm data $oldest
 counted "the backup after that" back_up

@@ -77,7 +77,7 @@ fn a_label_schedules_backups_whose_retention_outlasts_the_daemon() -> Result<()>
         "{listed}"
     );
     ensure!(!listed.contains(&scheduled), "{listed}");
-    host.cli_words("volume backup check data --read-data", &[])?;
+    host.cli_words("volume backup verify data --read-data", &[])?;
 
     host.cli_words("volume backup restore data --as copy --id", &[&second])?;
     let read = format!("run --rm -v copy:/copy {IMAGE} cat /copy/file");
@@ -108,7 +108,7 @@ fn a_restore_test_that_is_canceled_or_loses_its_daemon_leaves_nothing_behind() -
     std::fs::write(&passphrase, "first")?;
     host.cli_words(
         &format!(
-            "volume backup target set {} --passphrase-file {}",
+            "backup set {} --passphrase-file {}",
             destination.display(),
             passphrase.display()
         ),

@@ -1,4 +1,4 @@
-//! `swarm backup` and `swarm restore`. Needs root, Docker's CLI and the programs `age` and `age-keygen`.
+//! `backup create --output` and `swarm restore`. Needs root, Docker's CLI and the programs `age` and `age-keygen`.
 
 mod freeze;
 mod rotation;
@@ -63,7 +63,7 @@ impl Files {
     }
 
     fn back_up(&self, host: &Host, name: &str, flags: &str) -> Result<String> {
-        let line = format!("swarm backup {flags} --recipient {}", self.recipient);
+        let line = format!("backup create {flags} --recipient {}", self.recipient);
         host.cli_words(&line, &["--output", &self.path(name)])
     }
 }
@@ -301,7 +301,7 @@ fn refusals(host: &Host, files: &Files) -> Result<()> {
         program("age", &["-r", &files.recipient, "-o", &to, &from])
     };
     encrypt("by-age", &plain)?;
-    let inspect = format!("swarm backup inspect {}", files.open("by-age"));
+    let inspect = format!("backup verify {}", files.open("by-age"));
     has(&host.cli_words(&inspect, &[])?, "The backup is intact")?;
     encrypt("short", &plain[..plain.len() - 1])?;
     plain["starling-backup ".len()] = b'2';
@@ -316,7 +316,7 @@ fn refusals(host: &Host, files: &Files) -> Result<()> {
         (files.open("key"), "not a backup"),
         (other.open("swarm"), "not encrypted to this key"),
     ] {
-        for command in ["swarm backup inspect", "swarm restore"] {
+        for command in ["backup verify", "swarm restore"] {
             has(&host.cli_refuses(&format!("{command} {open}"), &[])?, why)?;
         }
     }

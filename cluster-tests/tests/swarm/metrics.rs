@@ -196,8 +196,8 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     let _prometheus = start_prometheus(follower)?;
     create_services(leader)?;
     let browser = create_site(&cluster, leader)?;
-    let upkeep = "age-keygen -o key; mkdir backups
-        starling swarm backup schedule set $PWD/backups --every 1h --recipient $(age-keygen -y key)
+    let upkeep = "mkdir backups
+        echo correct horse battery staple | starling backup set $PWD/backups --every 1h --passphrase-file -
         starling swarm update --api-port 2376
         starling user create ci --role viewer --output ci.tar
         docker swarm update --autolock";

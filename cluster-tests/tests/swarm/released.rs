@@ -135,7 +135,7 @@ fn the_standbys_of_protected_stacks_of_0_6_0_and_later_take_over() -> Result<()>
         for stack in protected::STACKS {
             let takes_over = format!(
                 "starling volume copies --format '{{{{.Kind}}}} {{{{.Host}}}}' {stack}_dir.data | grep -x 'current m1' ||
-                 starling volume failover --force {stack}_dir.data"
+                 starling volume use --failover --force {stack}_dir.data m1:standby"
             );
             eventually("the standby takes over", DEADLINE, || {
                 sh(standby, &takes_over)
@@ -169,8 +169,13 @@ fn its_site_and_backups_work(cluster: &Cluster, version: &str) -> Result<()> {
 
     let files = ["volume-backups.tar.xz", "passphrase"];
     let [destination, passphrase] = files.map(|name| used_file(version, name));
-    let set = format!("volume backup target set $PWD/backups --passphrase-file {passphrase}");
-    sh(host, &format!("tar -xJf {destination} && starling {set}"))?;
+    sh(host, &format!("tar -xJf {destination}"))?;
+    // `backup set` would refuse the short passphrases of the first releases.
+    let target = serde_json::json!({
+        "Destination": host.dir().join("backups"),
+        "Passphrase": fs::read_to_string(passphrase)?.trim(),
+    });
+    host.api().post("/volume-backups/target", &target)?;
     host.cli_words("volume backup restore rows --as restored", &[])?;
     ensure!(fs::read(host.dir().join("data/volumes/restored/_data/row"))? == b"first\n");
     Ok(())

@@ -25,7 +25,6 @@ const REPLICAS: usize = 10;
 /// Short compared to the restart of a daemon, so that writes meet each one.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
 /// Any public key of age.
-const RECIPIENT: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
 const TURN_CLAIMS_ON: &str = "swarm update --volume-claims";
 
 #[test]
@@ -241,13 +240,8 @@ impl Database {
 }
 
 fn new_features_are_refused(manager: &Host) -> Result<()> {
-    let schedule = format!(
-        "swarm backup schedule set {} --recipient {RECIPIENT}",
-        manager.dir().display()
-    );
     for (line, word) in [
         (TURN_CLAIMS_ON, "volume claims"),
-        (&schedule, "backup"),
         ("swarm update --autolock", "autolock"),
         ("swarm ca --rotate", "CA rotation"),
         ("swarm update --api-port 2376", "api port"),

@@ -48,7 +48,7 @@ fn one_command_brings_an_application_back_after_all_hosts_are_lost() -> Result<(
         fs::write(files.path("credentials"), keys)?;
         fs::write(files.path("passphrase"), "correct horse battery staple")?;
         let set = format!(
-            "volume backup target set s3://backups/volumes --passphrase-file {} {}",
+            "backup set s3://backups/volumes --passphrase-file {} {}",
             files.path("passphrase"),
             bucket.flags()
         );
@@ -71,7 +71,7 @@ fn one_command_brings_an_application_back_after_all_hosts_are_lost() -> Result<(
         let kept = bucket.wait_for("data", |ids| ids.len() == 2 && ids.is_disjoint(&first))?;
         let listed = m1.cli_words("volume backup ls data", &[])?;
         kept.iter().try_for_each(|id| has(&listed, id))?;
-        m1.cli_words("volume backup check data --read-data", &[])
+        m1.cli_words("volume backup verify data --read-data", &[])
     })?;
     story.step("another node restores it, and so does restic", || {
         m1.cli_words("volume backup restore data --as copy --node m1", &[])?;
@@ -83,11 +83,7 @@ fn one_command_brings_an_application_back_after_all_hosts_are_lost() -> Result<(
         Ok(())
     })?;
     story.step("the swarm is saved, and then claims a volume", || {
-        let set = format!(
-            "swarm backup schedule set s3://backups/swarm -r {}",
-            files.recipient
-        );
-        m1.cli_words(&format!("{set} {}", bucket.flags()), &[])?;
+        m1.cli_words("backup create", &[])?;
         m1.cli_words("volume backup restore data --as late --node m1", &[])?;
         m1.cli_words("volume backup create late", &[])?;
         m1.crash()?;
@@ -275,9 +271,9 @@ impl Bucket<'_> {
     /// Runs `swarm restore` inside a host, checks its exit code, and returns all that it has printed.
     fn restore(&self, host: &Host, flags: &str, code: i32) -> Result<String> {
         let line = format!(
-            "{} swarm restore s3://backups/swarm --identity {} --advertise-addr {} {} {flags}",
+            "{} swarm restore s3://backups/volumes --passphrase-file {} --advertise-addr {} {} {flags}",
             host.binary()?.display(),
-            self.files.path("key"),
+            self.files.path("passphrase"),
             host.address(),
             self.flags()
         );

@@ -157,7 +157,7 @@ fn a_restore_on_the_managers_host_keeps_its_place_and_finds_the_newest_copies() 
         keygen(&["-o", &key])?;
         let recipient = String::from_utf8(keygen(&["-y", &key])?.stdout)?;
         m1.cli_words(
-            "swarm backup --recipient",
+            "backup create --recipient",
             &[recipient.trim(), "--output", &backup],
         )
     })?;

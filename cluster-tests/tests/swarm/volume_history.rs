@@ -56,7 +56,7 @@ fn a_lone_host_restores_what_the_volume_last_had_and_keeps_the_rest() -> Result<
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     host.cli_words(
-        "volume backup target set",
+        "backup set",
         &Vec::from_iter(destination(&cluster)?.split(' ')),
     )?;
     let labelled = format!("create -v data:/data -l starling.backup=keep-last=2 {IMAGE} true");
@@ -119,7 +119,7 @@ fn a_swarm_that_went_too_far_back_can_return_to_its_last_backup() -> Result<()> 
         said(m1, &format!("backup set {destination}"), true)?;
         fs::write(rows(m1), "old")?;
         m1.cli_words("volume backup hold data", &[&back_up(m1)?])?;
-        m1.cli_words("swarm backup schedule run", &[])?;
+        m1.cli_words("backup create", &[])?;
         let between = UNIX_EPOCH.elapsed()?.as_secs() + 1;
         eventually("a later second", DEADLINE, || {
             ensure!(UNIX_EPOCH.elapsed()?.as_secs() > between);

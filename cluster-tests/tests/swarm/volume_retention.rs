@@ -40,7 +40,7 @@ pub(super) fn set_destination(manager: &Host, destination: &Path) -> Result<Stri
     fs::create_dir(destination)?;
     let [destination, passphrase] = [destination, &passphrase].map(|it| it.display().to_string());
     let arguments = [&*destination, "--passphrase-file", &*passphrase];
-    manager.cli_words("volume backup target set", &arguments)
+    manager.cli_words("backup set", &arguments)
 }
 
 fn remove_service(manager: &Host, worker: &Host) -> Result<()> {
@@ -157,7 +157,7 @@ fn damaged_images_and_a_destination_on_the_volumes_own_disk_are_problems() -> Re
     })?;
     story.step("a failed check of the images is a problem", || {
         fs::remove_file(largest_pack(&images)?)?;
-        m1.cli_refuses("volume backup check .images", &[])?;
+        m1.cli_refuses("volume backup verify --read-data .images", &[])?;
         has(&problems(m1)?, "image-backup")
     })?;
     story.step("so is the disk, unless there is a single node", || {
@@ -169,7 +169,7 @@ fn damaged_images_and_a_destination_on_the_volumes_own_disk_are_problems() -> Re
         has_stored(3)?;
         // The node's report, which has replaced the text of the check.
         lists("a check has failed", true)?;
-        m1.cli_words("volume backup repair .images", &[])?;
+        m1.cli_words("volume backup verify --repair .images", &[])?;
         lists("image-backup", false)
     })?;
     cluster.take_down()

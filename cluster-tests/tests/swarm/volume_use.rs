@@ -22,7 +22,7 @@ fn set_destination(cluster: &Cluster) -> Result<()> {
     fs::create_dir(&destination)?;
     fs::write(&passphrase, "correct horse battery staple")?;
     let (destination, passphrase) = (destination.display(), passphrase.display());
-    let set = format!("volume backup target set {destination} --passphrase-file {passphrase}");
+    let set = format!("backup set {destination} --passphrase-file {passphrase}");
     cluster.host("m1").cli_words(&set, &[]).map(drop)
 }
 

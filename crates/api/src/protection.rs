@@ -4,28 +4,27 @@
 //! this prevents accidents, and grants no right.
 
 use crate::{Api, ApiError};
+use api_types::release;
 use http::{HeaderMap, header};
 use model::container::{Mount, MountKind};
 use model::control::{ControlError, Query};
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::standby::STANDBY_LABEL;
-use model::{Service, ServiceSpec, stack};
+use model::{ServiceSpec, stack};
 use notation::conditions::ACCEPTED_LABEL;
 use notation::mounts::{HOST_LABEL, HOST_NAME_LABEL, PROTECTED_LABEL, WRITABLE_UPLOADS_LABEL};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-/// The major and minor version of the first client that knows `--protect`.
-const FIRST_VERSION: (u32, u32) = (0, 6);
 /// Each client gives this label to the services of a stack file.
 const IMAGE_LABEL: &str = "com.docker.stack.image";
 
-/// The major and minor version of our own client.
-fn version(headers: &HeaderMap) -> Option<(u32, u32)> {
-    let agent = headers.get(header::USER_AGENT)?.to_str().ok()?;
-    let mut numbers = agent.strip_prefix("starling/")?.split('.');
-    let mut number = || numbers.next()?.parse::<u32>().ok();
-    Some((number()?, number()?))
+/// Whether the client is ours, and recent enough to know all labels of a protected stack.
+fn knows_protection(headers: &HeaderMap) -> bool {
+    let agent = headers
+        .get(header::USER_AGENT)
+        .and_then(|it| it.to_str().ok());
+    let version = agent.and_then(|it| it.strip_prefix("starling/"));
+    version.and_then(release::is_too_old) == Some(false)
 }
 
 fn is_protected(spec: &ServiceSpec) -> bool {
@@ -57,71 +56,38 @@ fn dropped(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     let is_lost = |key: &&str| old.labels.contains_key(*key) && !new.labels.contains_key(*key);
     let label = [STANDBY_LABEL, BACKUP_LABEL].into_iter().find(is_lost);
     let label = label.filter(|_| mounts.iter().any(is_named_volume));
+    // An older client of ours sets the labels above, but would drop these.
+    let mut settings = [
+        HOST_LABEL,
+        HOST_NAME_LABEL,
+        WRITABLE_UPLOADS_LABEL,
+        ACCEPTED_LABEL,
+    ]
+    .into_iter();
+    let label = label.or_else(|| settings.find(is_lost));
     label.map(|key| format!("the label {key}"))
 }
 
 fn refusal(stack: &str, effect: &str) -> ApiError {
+    let (major, minor) = release::PREVIOUS;
     ControlError::FailedPrecondition(format!(
-        "stack {stack} is protected, and this client would {effect}: use Starling's client of 0.6.0 or later, as in 'starling stack deploy {stack}'; with --protect=false, that ends the protection"
+        "stack {stack} is protected, and this client would {effect}: use Starling's client of {major}.{minor}.0 or later, as in 'starling stack deploy {stack}'; with --protect=false, that ends the protection"
     ))
     .into()
 }
 
-async fn services_in(api: &Api, stack: &str) -> Result<Vec<Arc<Service>>, ApiError> {
-    match api.swarm.query(Query::Stack(stack.into())).await {
-        // Managers without the history of stacks cannot protect one.
-        Err(ControlError::Unimplemented(_)) => Ok(Vec::new()),
-        found => Ok(found?.services),
-    }
-}
-
-/// Gives a spec from the client of 0.6.0 the labels that a later one has set, and that it knows nothing of.
-async fn keep_labels(
-    api: &Api,
-    stack: &str,
-    old: Option<&ServiceSpec>,
-    new: &mut ServiceSpec,
-) -> Result<(), ApiError> {
-    let mut keep = |from: &ServiceSpec, key: &str| {
-        if let Some(value) = from
-            .labels
-            .get(key)
-            .filter(|_| !new.labels.contains_key(key))
-        {
-            new.labels.insert(key.into(), value.clone());
-        }
-    };
-    if let Some(old) = old {
-        for key in [
-            HOST_LABEL,
-            HOST_NAME_LABEL,
-            WRITABLE_UPLOADS_LABEL,
-            ACCEPTED_LABEL,
-        ] {
-            keep(old, key);
-        }
-    } else if let Some(other) =
-        (services_in(api, stack).await?.iter()).find(|it| stack::sharing_host(&it.spec).is_some())
-    {
-        keep(&other.spec, HOST_LABEL);
-    }
-    Ok(())
-}
-
-/// Checks and completes a spec that replaces `old`, or creates a service.
+/// Checks a spec that replaces `old`, or creates a service.
 pub(crate) async fn check(
     api: &Api,
     headers: &HeaderMap,
     old: Option<&ServiceSpec>,
-    new: &mut ServiceSpec,
+    new: &ServiceSpec,
 ) -> Result<(), ApiError> {
     let Some(stack) = &stack::of(&old.unwrap_or(new).labels).map(str::to_owned) else {
         return Ok(());
     };
-    match version(headers) {
-        Some(FIRST_VERSION) if is_protected(new) => return keep_labels(api, stack, old, new).await,
-        Some(version) if version >= FIRST_VERSION => return Ok(()),
-        _ => {}
+    if knows_protection(headers) {
+        return Ok(());
     }
     if let Some(old) = old {
         let effect = dropped(old, new).map(|it| format!("take {it} from {}", old.name));
@@ -131,7 +97,7 @@ pub(crate) async fn check(
         return Ok(());
     }
     // Docker's client writes services one by one, and would leave this one behind when it fails at the next.
-    let services = services_in(api, stack).await?;
+    let services = api.swarm.query(Query::Stack(stack.clone())).await?.services;
     match services.iter().any(|it| is_protected(&it.spec)) {
         true => Err(refusal(stack, &format!("create {} without that", new.name))),
         false => Ok(()),

@@ -60,17 +60,6 @@ pub(crate) fn is_named(uri: &Uri) -> bool {
     split(uri.path()).is_ok_and(|(_, rest)| rest != uri.path())
 }
 
-/// The same request in a version that Starling 0.2.0 accepts.
-pub(crate) fn for_0_2(uri: Uri) -> Uri {
-    let Some((_, path)) = split(uri.path()).ok().filter(|it| it.0 > Version::OF_0_2) else {
-        return uri;
-    };
-    let query = uri.query().map(|query| format!("?{query}"));
-    let Version(major, minor) = Version::OF_0_2;
-    let older = format!("/v{major}.{minor}{path}{}", query.unwrap_or_default());
-    older.parse().unwrap_or(uri)
-}
-
 /// Adds the headers that Docker's version middleware puts on every response.
 pub(crate) fn add_headers(headers: &mut HeaderMap) {
     let server = format!("Starling/{ENGINE_VERSION} (linux)");
@@ -96,15 +85,5 @@ mod tests {
         assert!(split("/v1.23/info").is_err_and(|e| e.message.contains("too old")));
         assert!(split("/v1.53/info").is_err_and(|e| e.message.contains("too new")));
         assert!(split("/v2.0/info").is_err());
-    }
-
-    #[test]
-    fn older_nodes_are_asked_in_a_version_that_they_know() {
-        let older = |uri| for_0_2(Uri::from_static(uri));
-        assert_eq!(
-            older("/v1.52/exec/a/json?b=%2F"),
-            "/v1.50/exec/a/json?b=%2F"
-        );
-        assert_eq!(older("/v1.41/_ping"), "/v1.41/_ping");
     }
 }

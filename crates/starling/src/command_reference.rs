@@ -28,21 +28,8 @@ fn pages() -> BTreeMap<PathBuf, String> {
     }
     index += "\n## Global options\n\nThese go before the command.\n\n";
     index.extend(root.get_arguments().filter(|arg| is_listed(arg)).map(item));
-    index += &older_commands();
     pages.insert(PathBuf::from(format!("{DIRECTORY}.md")), index);
     pages
-}
-
-fn older_commands() -> String {
-    let mut text = String::from(
-        "\n## Older commands\n\nThese keep working, and `--help` after each lists its options.\n\n\
-         | Older command | Use instead | How the older one differs |\n|---|---|---|\n",
-    );
-    for older in cli::older::OLDER_COMMANDS {
-        let (name, instead, difference) = (older.name, older.instead, older.difference);
-        text += &format!("| `{name}` | `{instead}` | {difference} |\n");
-    }
-    text
 }
 
 fn subcommands(command: &Command) -> Vec<&Command> {

@@ -21,7 +21,7 @@ pub(crate) fn take(run: &Run, spare: &Host, mut random: Random) -> Result<()> {
     while run.pause(PAUSE * run.pace.slow_operator) {
         let manager = run.any_manager(&mut random);
         let start = run.history.now();
-        let backup = format!("swarm backup --output backup --recipient {recipient}");
+        let backup = format!("backup create --output backup --recipient {recipient}");
         if starling(run, manager, &backup).is_err() {
             run.count("backups that failed");
             continue;
@@ -35,11 +35,7 @@ pub(crate) fn take(run: &Run, spare: &Host, mut random: Random) -> Result<()> {
 }
 
 fn restore(run: &Run, spare: &Host, times: (Duration, Duration)) -> Result<()> {
-    starling(
-        run,
-        spare,
-        "swarm backup inspect backup --identity identity",
-    )?;
+    starling(run, spare, "backup verify backup --identity identity")?;
     let address = spare.address();
     let clone =
         format!("swarm restore backup --identity identity --clone --advertise-addr {address}");

@@ -60,7 +60,7 @@ impl<'a> Writer<'a> {
             "correct horse battery staple",
         )?;
         let set = format!(
-            "volume backup target set {} --passphrase-file passphrase",
+            "backup set {} --passphrase-file passphrase",
             destination.display()
         );
         starling(run, run.cluster.leader()?, &set)?;
@@ -206,7 +206,7 @@ impl<'a> Writer<'a> {
         let last = self.next_row("the writer writes", |_| true)?;
         for command in [
             "create",
-            "check --read-data",
+            "verify --read-data",
             "restore --force --as restored --node m1",
         ] {
             let line = &format!("volume backup {command} {}", self.name);

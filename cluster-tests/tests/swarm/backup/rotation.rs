@@ -45,7 +45,7 @@ fn a_backup_from_before_a_rotation_is_replaced_or_reported() -> Result<()> {
     story.step("a schedule makes a new backup", || {
         let dir = files.path("backups");
         fs::create_dir(&dir)?;
-        old.cli_words("swarm backup schedule set", &[&dir, "-r", &files.recipient])?;
+        super::schedule::set_with_age(old, &files, &dir, serde_json::json!({}))?;
         let status = || old.api().get("/swarm/backup/schedule");
         let before = status()?;
         ensure!(!rotate(old)?.contains(HINT));

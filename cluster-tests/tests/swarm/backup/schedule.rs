@@ -1,4 +1,4 @@
-//! Scheduled backups, to a directory and to SeaweedFS; a backup with a passphrase.
+//! The stored schedule with keys of age, to a directory and to SeaweedFS; a file with a passphrase.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -14,6 +14,8 @@ use super::{Files, has, warnings};
 const SCHEDULE: &str = "/swarm/backup/schedule";
 pub(crate) const ACCESS_KEY: &str = "backup-access";
 pub(crate) const SECRET_KEY: &str = "backup-secret";
+const SECOND: i64 = 1_000_000_000;
+const OUTDATED: &str = "an outdated schedule";
 const FOREIGN: &str = "starling-other-20200101T000000Z.age";
 
 fn names(dir: &str) -> Result<BTreeSet<String>> {
@@ -27,11 +29,44 @@ fn last_file(host: &Host) -> Result<String> {
     Ok(file.with_context(|| status.to_string())?.to_owned())
 }
 
+/// Stores a schedule with keys of age, as the client of 0.7.0 does, and waits for its first backup. `changed` has the
+/// fields that differ from the defaults.
+pub(super) fn set_with_age(
+    host: &Host,
+    files: &Files,
+    destination: &str,
+    changed: Value,
+) -> Result<()> {
+    let mut schedule = json!({
+        "Every": 12 * 3600 * SECOND, "Keep": 2, "Recipients": [files.recipient], "Destination": destination,
+    });
+    for (key, value) in changed.as_object().into_iter().flatten() {
+        schedule[key] = value.clone();
+    }
+    host.api().post(SCHEDULE, &schedule)?;
+    eventually("the first backup", DEADLINE, || {
+        let run = &host.api().get(SCHEDULE)?["LastRun"];
+        ensure!(
+            run["File"].as_str().is_some_and(|it| !it.is_empty()),
+            "{run}"
+        );
+        Ok(())
+    })
+}
+
+/// The field of a schedule for the S3 server of [`server`].
+fn in_bucket(files: &Files, endpoint: &str) -> Result<Value> {
+    Ok(json!({"S3": {
+        "Endpoint": endpoint, "Region": "us-east-1", "CACert": fs::read_to_string(files.path("cert"))?,
+        "AccessKey": ACCESS_KEY, "SecretKey": SECRET_KEY,
+    }}))
+}
+
 /// Runs the schedule until it has written another file. Runs within one second share a name.
 fn another_file(host: &Host) -> Result<String> {
     let before = last_file(host)?;
     eventually("another file", DEADLINE, || {
-        host.cli_words("swarm backup schedule run", &[])?;
+        host.cli_words("backup create", &[])?;
         let file = last_file(host)?;
         ensure!(file != before);
         Ok(file)
@@ -45,12 +80,13 @@ fn the_schedule_survives_the_leader_and_prunes_only_its_own() -> Result<()> {
     let cluster = Cluster::builder().managers(3).workers(0).without_image();
     let cluster = cluster.start()?;
     let (host, dir) = (cluster.follower()?, files.path("backups"));
-    let set = format!("swarm backup schedule set {dir} -r {}", files.recipient);
+    let set = |host: &Host, changed| set_with_age(host, &files, &dir, changed);
     story.step("a passphrase from a file that Windows wrote", || {
         passphrase(host, &files)
     })?;
     story.step("a missing directory is refused", || {
-        has(&host.cli_refuses(&set, &[])?, "does not exist: create it")?;
+        let refusal = set(host, json!({})).err().context("it was accepted")?;
+        has(&format!("{refusal:#}"), "does not exist: create it")?;
         ensure!(host.api().get(SCHEDULE)?["Schedule"] == Value::Null);
         fs::create_dir(&dir)?;
         Ok(fs::write(format!("{dir}/{FOREIGN}"), "")?)
@@ -59,7 +95,7 @@ fn the_schedule_survives_the_leader_and_prunes_only_its_own() -> Result<()> {
     let host = cluster.managers().find(|it| it.name() != leader.name());
     let host = host.context("a follower")?;
     story.step("the next leader makes the backup that is due", || {
-        host.cli_words(&set, &["--every", "5s", "--keep", "2"])?;
+        set(host, json!({"Every": 5 * SECOND}))?;
         host.docker_words("swarm update --task-history-limit 3", &[])?;
         leader.kill_daemon()?;
         let first = last_file(host)?;
@@ -70,21 +106,31 @@ fn the_schedule_survives_the_leader_and_prunes_only_its_own() -> Result<()> {
             Ok(file)
         })?;
         let inspect = files.open(&format!("backups/{second}"));
-        host.cli_words(&format!("swarm backup inspect {inspect}"), &[])?;
-        host.cli_words(&set, &["--keep", "2"])?;
+        host.cli_words(&format!("backup verify {inspect}"), &[])?;
+        set(host, json!({}))?;
         let kept = [last_file(host)?, another_file(host)?, FOREIGN.into()];
         ensure!(names(&dir)? == kept.into(), "{:?}", names(&dir));
         Ok(())
     })?;
     story.step("a failure is visible until it is repaired", || {
         fs::remove_dir_all(&dir)?;
-        has(&host.cli_refuses("swarm backup schedule run", &[])?, &dir)?;
+        has(&host.cli_refuses("backup create", &[])?, &dir)?;
         let warning = "the scheduled backup failed";
         has(&warnings(host)?, warning)?;
         fs::create_dir(&dir)?;
-        host.cli_words("swarm backup schedule run", &[])?;
+        host.cli_words("backup create", &[])?;
         ensure!(!warnings(host)?.contains(warning));
-        host.cli_words("swarm backup schedule rm", &[])?;
+        Ok(())
+    })?;
+    story.step("it is a problem until `backup set` replaces it", || {
+        has(&warnings(host)?, OUTDATED)?;
+        let (before, new, passphrase) = (names(&dir)?, files.path("new"), files.path("long"));
+        fs::create_dir(&new)?;
+        fs::write(&passphrase, "correct horse battery staple")?;
+        let said = host.cli_words("backup set --passphrase-file", &[&passphrase, &new])?;
+        has(&said, &format!("Its files stay in {dir}"))?;
+        ensure!(!warnings(host)?.contains(OUTDATED) && names(&dir)? == before);
+        host.cli_words("backup rm", &[])?;
         ensure!(host.api().get(SCHEDULE)?["Schedule"] == Value::Null);
         Ok(())
     })?;
@@ -99,10 +145,10 @@ fn passphrase(host: &Host, files: &Files) -> Result<()> {
     );
     fs::write(&windows, "\u{feff}open sesame\r\n")?;
     fs::write(&unix, "open sesame")?;
-    host.cli_words("swarm backup --passphrase-file", &[&windows, "-o", &file])?;
+    host.cli_words("backup create --passphrase-file", &[&windows, "-o", &file])?;
     ensure!(fs::metadata(&file)?.permissions().mode() & 0o777 == 0o600);
     ensure!(host.api().get(SCHEDULE)?["LastGood"].is_string());
-    let inspect = "--host unix:///nonexistent swarm backup inspect --passphrase-file";
+    let inspect = "--host unix:///nonexistent backup verify --passphrase-file";
     has(&host.cli_words(inspect, &[&unix, &file])?, "is intact")?;
     fs::write(&unix, "open barley")?;
     let refusal = host.cli_refuses(inspect, &[&unix, &file])?;
@@ -131,23 +177,18 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
         let output = host.exec(&["sh", "-c", &script])?;
         anyhow::Ok(String::from_utf8(output.stdout)?)
     };
-    let set = format!(
-        "swarm backup schedule set s3://backups/a/b --keep 2 -r {} --s3-endpoint https://127.0.0.1:8333 \
-         --s3-credentials-file {}",
-        files.recipient,
-        files.path("credentials")
-    );
+    let settings = in_bucket(&files, "https://127.0.0.1:8333")?;
+    let set = |settings: Value| set_with_age(host, &files, "s3://backups/a/b", settings);
     let credentials = |secret: &str| {
         let text = format!("aws_access_key_id={ACCESS_KEY}\naws_secret_access_key={secret}\n");
         fs::write(files.path("credentials"), text)
     };
     let ca = ["--s3-ca", &files.path("cert")];
     story.step("the first backup is stored over TLS", || {
-        credentials(SECRET_KEY)?;
         eventually("SeaweedFS takes a backup", 2 * DEADLINE, || {
             ensure!(server.runs(), "{}", server.output());
             shell("s3.bucket.create -name backups")?;
-            host.cli_words(&set, &ca)
+            set(settings.clone())
         })
     })?;
     story.step("older ones are pruned", || {
@@ -160,10 +201,15 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
         Ok(())
     })?;
     story.step("wrong settings are refused, and no key is shown", || {
-        let mut shown = host.cli_refuses(&set, &[])?;
+        let refusal = |key: &str, value: &str| {
+            let mut wrong = settings.clone();
+            wrong["S3"][key] = value.into();
+            let refusal = set(wrong).err().context("it was accepted")?;
+            anyhow::Ok(format!("{refusal:#}"))
+        };
+        let mut shown = refusal("CACert", "")?;
         has(&shown, "cannot write s3://backups/a/b/")?;
-        credentials("wrong")?;
-        shown += &host.cli_refuses(&set, &ca)?;
+        shown += &refusal("SecretKey", "wrong")?;
         has(&shown, "SignatureDoesNotMatch")?;
         for path in [SCHEDULE, "/swarm", "/info"] {
             shown += &host.api().get(path)?.to_string();
@@ -188,9 +234,7 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
             let line = format!("exec {} swarm restore --advertise-addr {address} {bucket} {passphrase} 2>&1", binary.display());
             anyhow::Ok(String::from_utf8(host.exec(&["sh", "-c", &line])?.stdout)?)
         };
-        has(&host.cli_refuses(&set, &[&windows])?, "schedule rm")?;
         has(&restore(&windows)?, "has no backup of a swarm's state")?;
-        host.cli_words("swarm backup schedule rm", &[])?;
         host.cli_words("swarm update --autolock", &[])?;
         let key = host.cli_words("swarm unlock-key -q", &[])?;
         host.cli_words(&set, &[&windows])?;
@@ -201,7 +245,7 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
         let said = restore(&unix)?;
         ensure!(said.contains("Autolock is on") && !said.contains("replace those"), "{said}");
         ensure!(host.cli_words("swarm unlock-key -q", &[])? == key);
-        host.cli_words("swarm backup schedule run", &[])?;
+        host.cli_words("backup create", &[])?;
         has(&host.cli_words("backup rm", &[])?, "are no longer saved")?;
         ensure!(host.api().get(SCHEDULE)?["Schedule"] == Value::Null);
         Ok(())

@@ -289,7 +289,7 @@ impl Reader<'_> {
             "sleep 1; starling volume backup ls shop_data | sed 1d | grep .",
             &[],
         )?;
-        let inspect = "starling swarm backup inspect s3://backups/shop --passphrase-file ~/.keys/passphrase.txt \
+        let inspect = "starling backup verify s3://backups/shop --passphrase-file ~/.keys/passphrase.txt \
                        --s3-endpoint https://s3.example.com --s3-credentials-file ~/.keys/s3.txt";
         let inspect = format!("cd site; {}", self.adapted(inspect));
         self.operator.soon(&inspect, &["2 services"])?;

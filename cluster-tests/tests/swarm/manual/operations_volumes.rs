@@ -169,7 +169,7 @@ fn choosing_a_copy(reader: &mut Reader<'_>) -> Result<()> {
     let destination = reader.dir().join("backups");
     fs::create_dir(&destination)?;
     reader.sh(&format!(
-        "echo correct horse battery staple | starling volume backup target set {} --passphrase-file -",
+        "echo correct horse battery staple | starling backup set {} --passphrase-file -",
         destination.display()
     ))?;
     let backup = until(reader, "starling volume copies -q shop_data | grep backup:")?;

@@ -158,7 +158,7 @@ fn the_command_for_postgresql_notices_a_missing_table() -> Result<()> {
     // Like the official image, it starts as root.
     reader.sh(&format!(
         r#"'{REPOSITORY}/scripts/lib/postgres-image' starling complete
-        mkdir backups; echo correct horse battery staple | starling volume backup target set "$PWD/backups" --passphrase-file -
+        mkdir backups; echo correct horse battery staple | starling backup set "$PWD/backups" --passphrase-file -
         starling run -d --name db -u 0 -e POSTGRES_PASSWORD=secret -v data:/var/lib/postgresql/data \
             -l "starling.backup.verify=$(cat command)" postgres:17 su postgres -c serve"#
     ))?;

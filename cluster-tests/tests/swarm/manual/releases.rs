@@ -31,7 +31,7 @@ fn reader_with_checkout(cluster: &Cluster) -> Result<Reader<'_>> {
     let dockerfile = stacks.file("Describe the application", "dockerfile")?;
     fs::write(reader.dir().join("Dockerfile"), dockerfile)?;
     reader.sh("echo Welcome >index.html; mkdir backups; echo backups >.dockerignore
-        echo correct horse battery >pass; cat pass | starling volume backup target set $PWD/backups --passphrase-file -")?;
+        echo correct horse battery >pass; cat pass | starling backup set $PWD/backups --passphrase-file -")?;
     Ok(reader)
 }
 
@@ -147,7 +147,7 @@ fn a_deployer_releases_what_staging_runs_after_a_backup() -> Result<()> {
     says(&format!("! {deploy} staging"), "no service was changed")?;
     says(schema, "first")?;
 
-    reader.sh("mkdir backups; echo correct horse battery >pass; cat pass | starling volume backup target set $PWD/backups --passphrase-file -")?;
+    reader.sh("mkdir backups; echo correct horse battery >pass; cat pass | starling backup set $PWD/backups --passphrase-file -")?;
     says(&format!("{deploy} staging"), "backed up prod_data")?;
     says(schema, "second")?;
     says("starling volume backup cat prod_data schema", "first")?;

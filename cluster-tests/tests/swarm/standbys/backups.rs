@@ -18,7 +18,7 @@ fn a_failover_holds_the_backup_with_the_writes_that_it_has_lost() -> Result<()> 
         &format!("--mount src=data,dst=/data {labels} {IMAGE}"),
         "echo first >/data/rows; exec sleep 1d",
     )?;
-    let (primary, _) = swarm.copied("data", 1)?;
+    let (primary, standby) = swarm.copied("data", 1)?;
     let back_up = || {
         eventually("a backup", DEADLINE, || {
             sh(manager, "starling volume backup create data")
@@ -32,7 +32,10 @@ fn a_failover_holds_the_backup_with_the_writes_that_it_has_lost() -> Result<()> 
     let last = sh(manager, "starling volume backup ls -q data")?;
     primary.crash()?;
     eventually("the standby takes over", DEADLINE, || {
-        swarm.cli("volume failover --force data")
+        swarm.cli(&format!(
+            "volume use --failover --force data {}:standby",
+            standby.name()
+        ))
     })?;
     eventually("the service runs", DEADLINE, || {
         says(manager, "starling service exec db cat /data/rows", "first")

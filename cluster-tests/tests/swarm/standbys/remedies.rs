@@ -57,7 +57,7 @@ fn neither_failing_rounds_nor_a_stray_volume_stop_a_move_or_a_failover() -> Resu
     swarm.copied("data", 1)?;
     second.crash()?;
     swarm.claim("data", "its host is down", &|it| it["Status"] == "down")?;
-    swarm.cli("volume failover --force data")?;
+    swarm.cli(&format!("volume use --force data {}:standby", first.name()))?;
     keeps_retired(first, "data", "document", b"two")?;
     let is_imported = |name: &str| files(first, "data").join(name).exists();
     eventually("the standby is the volume", DEADLINE, || {

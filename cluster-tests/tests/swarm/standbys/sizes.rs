@@ -41,7 +41,7 @@ impl Bench {
         fs::create_dir(swarm.shared("backups"))?;
         sh(
             swarm.cluster.host("m1"),
-            "echo only for this measurement | starling volume backup target set $(realpath ../shared/backups) --passphrase-file -
+            "echo only for this measurement | starling backup set $(realpath ../shared/backups) --passphrase-file -
             starling swarm update --dispatcher-heartbeat 5s",
         )?;
         let script = match workload.split_once(':') {

@@ -164,7 +164,14 @@ fn a_lost_host_loses_no_commit_and_only_a_standby_in_step_takes_over() -> Result
             second.crash()?;
             first.start()?;
             db.shows("swarm doctor", &format!("{} is not in step", first.name()))?;
-            db.shows("volume failover data", "may lack commits")?;
+            // The leader refuses this itself, whatever a client has checked.
+            eventually("the failover is refused", DEADLINE, || {
+                let api = db.0.cluster.host("m1").api();
+                let answer = api.post("/swarm/claims/data/failover", &serde_json::json!({}));
+                let refusal = answer.err().map(|it| format!("{it:#}")).unwrap_or_default();
+                ensure!(refusal.contains("may lack commits"), "{refusal}");
+                Ok(())
+            })?;
             second.start()?;
             db.commits_on(second)?;
             db.in_step().map(drop)
@@ -275,7 +282,7 @@ fn sync_begins_and_ends_and_works_with_restarts_backups_and_moves() -> Result<()
             sh(first, &format!("starling {query} | grep -Fx $(starling volume inspect -f {{{{.Mountpoint}}}} data)"))?;
         }
         says(manager, "starling volume export data | tar -t", "host")?;
-        says(manager, "mkdir backups; echo correct horse battery | starling volume backup target set $PWD/backups --passphrase-file -
+        says(manager, "mkdir backups; echo correct horse battery | starling backup set $PWD/backups --passphrase-file -
              starling volume backup create data; starling volume backup cat data file", "copied")
     })?;
     story.step("it moves to its standby, and back at a shutdown", || {

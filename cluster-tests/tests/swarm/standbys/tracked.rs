@@ -22,7 +22,7 @@ const BACK_UP: &str = "starling volume backup create data";
 pub(super) fn prepare(host: &Host, shared: &Path) -> Result<()> {
     let shared = shared.display();
     sh(host, &format!("mkdir -p {shared} ../backups; cp {REPOSITORY}/scripts/lib/random-writes.py {shared}; : >{shared}/progress
-        echo correct horse battery >pass; cat pass | starling volume backup target set $(realpath ../backups) --passphrase-file -"))
+        echo correct horse battery >pass; cat pass | starling backup set $(realpath ../backups) --passphrase-file -"))
     .map(drop)
 }
 
@@ -57,7 +57,7 @@ fn has_right_bytes(host: &Host, shared: &Path) -> Result<()> {
 fn is_complete_after_repair(host: &Host, shared: &Path) -> Result<()> {
     let newest = "starling volume backup ls -q data | tail -n 1";
     let before = sh(host, newest)?;
-    sh(host, "starling volume backup repair --force data")?;
+    sh(host, "starling volume backup verify --repair --force data")?;
     ensure!(sh(host, newest)? == before, "{before} was incomplete");
     has_right_bytes(host, shared)
 }

@@ -216,7 +216,10 @@ fn all_hosts_are_upgraded_and_return_under_writes_with_a_failover_in_between() -
         shop.serves("second")?;
         hands_over("returned")?;
         ensure!(exec("cat /data/lines")? == "before\nheld\nreturned");
-        sh(manager, "starling volume backup check shop_dir.data")
+        sh(
+            manager,
+            "starling volume backup verify --read-data shop_dir.data",
+        )
     })?;
     story.step("its standby takes over again", || {
         shop.deploy("third")?;

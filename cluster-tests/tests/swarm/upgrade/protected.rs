@@ -28,7 +28,7 @@ impl<'a> Site<'a> {
             "correct horse battery staple",
         )?;
         for line in [
-            format!("volume backup target set {dir}/backups --passphrase-file {dir}/passphrase"),
+            format!("backup set {dir}/backups --passphrase-file {dir}/passphrase"),
             format!(
                 "service create -d --no-resolve-image --name site --constraint node.role==worker --stop-signal SIGKILL \
                  --mount src=site,dst=/www --label starling.route=https://site.internal,port=80 \

@@ -63,11 +63,7 @@ pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     crate::router::audit::forwarded(api, &node.id, &call.method, &target.uri).await?;
     let mut request = Request::new(body);
     *request.method_mut() = call.method;
-    *request.uri_mut() = match node.has(Feature::NewerApi) {
-        true => target.uri,
-        // The client negotiated its version with this manager, which is newer than the node.
-        false => version::for_0_2(target.uri),
-    };
+    *request.uri_mut() = target.uri;
     *request.headers_mut() = headers;
     let mut response = exchange(api, &node.id, request).await?;
     refuse_redirect(&target.node, response.status())?;

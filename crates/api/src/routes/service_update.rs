@@ -139,7 +139,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
             if params.knows_labels {
                 convert::own_labels::ensure_known(&spec, Some(&service.spec))?;
             }
-            crate::protection::check(&api, &headers, Some(&*service.spec), &mut spec).await?;
+            crate::protection::check(&api, &headers, Some(&*service.spec), &spec).await?;
             let (resolves, built) = (params.resolves_image, &params.built_image);
             note = pins::settle(&api, &mut spec, Some(&*service), resolves, built).await?;
             let spec = Arc::new(spec);

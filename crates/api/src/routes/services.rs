@@ -145,7 +145,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     if call.query.boolean(KNOWN_LABELS)? {
         convert::own_labels::ensure_known(&spec, None)?;
     }
-    crate::protection::check(&call.api, &call.headers, None, &mut spec).await?;
+    crate::protection::check(&call.api, &call.headers, None, &spec).await?;
     tolerated.extend(super::routing::warning(&call.api, None, &spec).await);
     let resolves = call.query.boolean(RESOLVE_IMAGE)?;
     let built = call.query.get(BUILT_IMAGE);

@@ -141,7 +141,7 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
             .find(|it| it.spec.name == name && one.version != 0);
         let (mut spec, mut warnings) =
             spec_of(body, old, &one.registry_auth, version).map_err(about)?;
-        crate::protection::check(api, &call.headers, old.map(|it| &*it.spec), &mut spec).await?;
+        crate::protection::check(api, &call.headers, old.map(|it| &*it.spec), &spec).await?;
         let note = pins::settle(api, &mut spec, old, resolves, &one.built_image)
             .await
             .map_err(about)?;

@@ -4,8 +4,8 @@ use crate::client::{Server, TestResponse};
 use crate::start;
 use serde_json::{Value, json};
 
-const OTHERS: [&str; 3] = ["Docker-Client/26.1.5 (linux)", "starling/0.5.0", "curl/8"];
-const OURS: [&str; 3] = ["starling/0.6.0", "starling/0.10.1", "starling/1.0.0"];
+const OTHERS: [&str; 3] = ["Docker-Client/26.1.5 (linux)", "starling/0.6.0", "curl/8"];
+const OURS: [&str; 3] = ["starling/0.7.0", "starling/0.10.1", "starling/1.0.0"];
 const PROTECTION: [&str; 3] = [
     "starling.stack.protect",
     "starling.standby",
@@ -99,28 +99,6 @@ async fn other_clients_deploy_no_new_service_into_a_protected_stack() {
 }
 
 #[tokio::test]
-async fn the_client_of_0_6_0_keeps_the_labels_that_it_does_not_know() {
-    let (server, fake) = start();
-    let (host, name) = ("starling.stack.host", "starling.stack.hostname");
-    let mut spec = protected("shop_db");
-    (spec["Labels"][host], spec["Labels"][name]) = ("shared".into(), "mq".into());
-    server.post("/services/create", spec).await.expect(201);
-    let labels = |service| {
-        let spec = fake.service(service).spec.clone();
-        [host, name].map(|key| spec.labels.get(key).cloned().unwrap_or_default())
-    };
-    let new = post(&server, OURS[0], "/services/create", &protected("shop_web")).await;
-    new.expect(201);
-    assert_eq!(labels("shop_web"), ["shared", ""]);
-    for (agent, kept) in [(OURS[0], ["shared", "mq"]), (OURS[1], ["", ""])] {
-        let version = fake.service("shop_db").meta.version;
-        let update = format!("/services/shop_db/update?version={version}");
-        (post(&server, agent, &update, &protected("shop_db")).await).expect(200);
-        assert_eq!(labels("shop_db"), kept);
-    }
-}
-
-#[tokio::test]
 async fn other_clients_write_what_drops_nothing() {
     let (server, fake) = start();
     let create = async |spec: &Value| post(&server, OTHERS[0], "/services/create", spec).await;
@@ -141,25 +119,20 @@ async fn other_clients_write_what_drops_nothing() {
 }
 
 #[tokio::test]
-async fn the_client_of_0_6_0_gets_no_label_against_its_own_spec() {
-    let (server, fake) = start();
-    let (host, name) = ("starling.stack.host", "starling.stack.hostname");
-    let label = |service, key: &str| fake.service(service).spec.labels.get(key).cloned();
-    let mut spec = protected("shop_db");
-    (spec["Labels"][host], spec["Labels"][name]) = ("shared".into(), "mq".into());
-    spec["Mode"] = json!({"Replicated": {"Replicas": 2}});
-    (server.post("/services/create", spec.clone()).await).expect(201);
-    // A service with several replicas shares no host.
-    let new = post(&server, OURS[0], "/services/create", &protected("shop_web")).await;
-    new.expect(201);
-    assert_eq!(label("shop_web", host), None);
-
-    spec["Labels"][name] = "queue".into();
-    let unprotected = without(protected("shop_db"), &PROTECTION);
-    for (spec, expected) in [(spec, Some("queue")), (unprotected, None)] {
+async fn other_clients_drop_no_setting_of_a_protected_stack() {
+    for (key, value) in [
+        ("starling.stack.host", "shared"),
+        ("starling.stack.hostname", "mq"),
+        ("starling.stack.writable", "[]"),
+    ] {
+        let (server, fake) = start();
+        let mut spec = protected("shop_db");
+        spec["Labels"][key] = value.into();
+        server.post("/services/create", spec).await.expect(201);
         let version = fake.service("shop_db").meta.version;
         let update = format!("/services/shop_db/update?version={version}");
-        post(&server, OURS[0], &update, &spec).await.expect(200);
-        assert_eq!(label("shop_db", name).as_deref(), expected);
+        let refusal = post(&server, OTHERS[1], &update, &protected("shop_db")).await;
+        assert!(refusal.expect(400).message().contains(key));
+        (post(&server, OURS[0], &update, &protected("shop_db")).await).expect(200);
     }
 }

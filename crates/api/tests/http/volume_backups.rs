@@ -519,7 +519,7 @@ async fn the_key_of_the_state_reaches_only_the_log() {
     });
     fake.state().cluster = Some(cluster);
 
-    // The older command changes both kinds now, and so has the same rule.
+    // The route for volumes changes both kinds now, and so has the same rule.
     server
         .post("/volume-backups/target", destination("short"))
         .await

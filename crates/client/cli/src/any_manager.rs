@@ -26,7 +26,6 @@ pub(crate) fn serves(command: &TopCommand) -> bool {
             | VolumeCommand::Copies(_)
             | VolumeCommand::Use(_)
             | VolumeCommand::Move(_)
-            | VolumeCommand::Failover(_)
             | VolumeCommand::Claim(_)
             | VolumeCommand::Release(_) => true,
             _ => false,

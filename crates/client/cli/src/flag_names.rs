@@ -108,7 +108,8 @@ mod tests {
             assert_eq!(
                 name_flags(
                     &typed(&matches),
-                    notation::reason::released::field(sent).unwrap(),
+                    // Only Starling has devices, and it names the field itself.
+                    notation::reason::released::field(sent).unwrap_or(Field::Devices),
                     sent.to_owned()
                 ),
                 shown,

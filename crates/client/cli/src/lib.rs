@@ -8,7 +8,6 @@ mod any_manager;
 pub mod completion;
 mod flag_names;
 pub mod manual;
-pub mod older;
 #[cfg(test)]
 mod quoted_commands;
 mod shortcut;
@@ -456,6 +455,9 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
     if any_manager::serves(&cli.command) {
         session.client.use_any_manager(console.notifier());
     }
+    if is_for_upgrades(&cli.command) {
+        session.client.accept_any_release();
+    }
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -490,6 +492,17 @@ fn finish(console: &mut Console, done: Result<()>) -> i32 {
                 _ => FAILURE,
             }
         }
+    }
+}
+
+/// Whether the command may reach a daemon that is too old for this client, because its upgrade needs it.
+fn is_for_upgrades(command: &TopCommand) -> bool {
+    use commands::swarm::SwarmCommand::{Doctor, EndHold, Unlock};
+    match command {
+        TopCommand::Swarm {
+            command: swarm::Verb::Other(command),
+        } => matches!(**command, Unlock | EndHold | Doctor(_)),
+        _ => matches!(command, TopCommand::Version(_) | TopCommand::Info(_)),
     }
 }
 

@@ -17,7 +17,8 @@ impl Client {
     pub fn under(&self, prefix: impl Into<String>) -> Client {
         Client {
             prefix: prefix.into(),
-            version: self.version.clone(),
+            greeting: self.greeting.clone(),
+            accepts_any_release: self.accepts_any_release,
             failover: self.failover.clone(),
             ..Client::new(self.host.clone(), self.fixed_version.clone())
         }

@@ -1,6 +1,7 @@
 //! A small HTTP client for the daemon, over a Unix socket, TCP with or without TLS, or SSH.
 #![forbid(unsafe_code)]
 
+mod daemon;
 mod error;
 mod failover;
 mod frames;
@@ -35,7 +36,7 @@ use notation::reason::Field;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use slow::SlowNotifier;
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -64,8 +65,9 @@ pub const DRY_RUN: (&str, &str) = ("dryRun", "1");
 /// A client for one daemon. It keeps one connection open for plain requests.
 pub struct Client {
     host: Host,
-    /// The negotiated API version, which is unknown until the first request.
-    version: RefCell<Option<String>>,
+    /// Unknown until the first request.
+    greeting: OnceCell<daemon::Greeting>,
+    accepts_any_release: bool,
     fixed_version: Option<String>,
     idle: RefCell<Option<SendRequest<Body>>>,
     registry_auth: RefCell<Option<HeaderValue>>,
@@ -84,7 +86,8 @@ impl Client {
     pub fn new(host: Host, fixed_version: Option<String>) -> Self {
         Client {
             host,
-            version: RefCell::new(None),
+            greeting: OnceCell::new(),
+            accepts_any_release: false,
             fixed_version,
             idle: RefCell::new(None),
             registry_auth: RefCell::new(None),
@@ -202,31 +205,14 @@ impl Client {
     /// Returns the negotiated API version.
     pub fn version(&self) -> BoxedFuture<'_, String> {
         Box::pin(async move {
-            if let Some(version) = self
-                .fixed_version
-                .clone()
-                .or_else(|| self.version.borrow().clone())
-            {
-                return Ok(version);
+            if let Some(version) = &self.fixed_version {
+                return Ok(version.clone());
             }
-            let mut response = self.send(request(Method::HEAD, "/_ping", empty())?).await?;
-            if !response.status().is_success() {
-                response = self.send(request(Method::GET, "/_ping", empty())?).await?;
-            }
-            let offered = response
-                .headers()
-                .get("api-version")
-                .and_then(|value| value.to_str().ok())
-                .unwrap_or(OLDEST_VERSION);
-            let version = if is_older_version(offered, API_VERSION) {
-                offered
-            } else {
-                API_VERSION
-            }
-            .to_owned();
-            self.drain(response).await?;
-            *self.version.borrow_mut() = Some(version.clone());
-            Ok(version)
+            let offered = self.greeting().await?.api_version;
+            Ok(match is_older_version(&offered, API_VERSION) {
+                true => offered,
+                false => API_VERSION.into(),
+            })
         })
     }
 
@@ -352,7 +338,7 @@ impl Client {
         let mut sender = self.connect_for(request.method(), request.uri()).await?;
         let response = sender.send_request(request).await.map_err(transport)?;
         if !response.status().is_success() {
-            return Err(refusal(response.map(boxed)).await);
+            return Err(self.explain(refusal(response.map(boxed)).await));
         }
         let multiplexed = response
             .headers()
@@ -401,11 +387,11 @@ impl Client {
                         body.message = (self.reword)(field, body.message);
                     }
                     let (status, message) = (status.as_u16(), body.message);
-                    return Err(Error::Api {
+                    return Err(self.explain(Error::Api {
                         status,
                         code,
                         message,
-                    });
+                    }));
                 }
                 self.drain(response).await
             };
@@ -416,6 +402,7 @@ impl Client {
     }
 
     async fn uri(&self, path: &str, query: Query<'_>) -> Result<String> {
+        self.admit(query).await?;
         let version = self.version().await?;
         Ok(format!(
             "/v{version}{}{path}{}",

@@ -104,16 +104,7 @@ fn address(text: &str) -> std::result::Result<String, String> {
 
 /// Runs the subcommand.
 pub fn run<'a>(session: &'a mut Session, command: &'a AddressCommand) -> BoxedFuture<'a, ()> {
-    const WHAT: &str = "'starling address'";
-    Box::pin(async move {
-        // `address rm` prints the error of each address itself, so `unless_too_old` could not replace it. The daemon's
-        // version is checked beforehand instead.
-        if matches!(command, AddressCommand::Rm { .. }) {
-            crate::route::require(session, WHAT).await?;
-        }
-        let done = execute(session, command).await;
-        crate::route::unless_too_old(session, WHAT, done).await
-    })
+    Box::pin(execute(session, command))
 }
 
 async fn execute(session: &mut Session, command: &AddressCommand) -> Result<()> {
@@ -126,10 +117,6 @@ async fn execute(session: &mut Session, command: &AddressCommand) -> Result<()> 
                 on_move: args.on_move.clone().unwrap_or_default(),
                 provider: args.provider.clone().unwrap_or_default(),
             };
-            if args.provider.is_some() {
-                // An older daemon would ignore the field.
-                crate::provider::list(session).await?;
-            }
             let created = session.client.post("/addresses/create", &[], Some(&spec));
             created.await?;
             if args.provider.is_some() {

@@ -1,6 +1,6 @@
 //! `backup`: one destination and one passphrase for the backups of volumes and of the swarm's state.
 
-use crate::swarm::{VerifyArgs, print, schedule, verify};
+use crate::swarm::{CreateArgs, VerifyArgs, print, save_to_file, schedule, verify};
 use crate::volume::backup::target::{self, SetArgs, read_passphrase};
 use api_types::backup::{SavedState, Setup};
 use api_types::system::Info;
@@ -9,7 +9,6 @@ use clap::Subcommand;
 use client::{BoxedFuture, Error, Result};
 use console::listing::{Format, Layout, row};
 use console::session::Session;
-use notation::reason::Code;
 use notation::units::parse_positive_duration;
 
 const STATES: Layout = Layout {
@@ -62,8 +61,11 @@ pub enum BackupCommand {
         #[arg(long, value_name = "FORMAT")]
         format: Option<String>,
     },
-    /// Save the swarm's state now
-    Create,
+    /// Save the swarm's state now, to the destination or to a file
+    #[command(
+        after_help = "A file needs no destination. It is encrypted with age, and 'swarm restore' reads it.\n\nExamples:\n  starling backup create\n  starling backup create --stale --output swarm.age"
+    )]
+    Create(Box<CreateArgs>),
     /// Read a saved state, and display what it contains; needs no daemon
     #[command(
         after_help = "Example:\n  starling backup verify /mnt/backups --passphrase-file ~/.keys/pass.txt"
@@ -100,7 +102,10 @@ pub fn run<'a>(session: &'a mut Session, command: &'a BackupCommand) -> BoxedFut
         match command {
             BackupCommand::Set { target, every } => set(session, target, *every).await,
             BackupCommand::Show { format } => show(session, format.as_deref()).await,
-            BackupCommand::Create => create(session).await,
+            BackupCommand::Create(args) => match &args.output {
+                Some(output) => save_to_file(session, args, output).await,
+                None => create(session).await,
+            },
             BackupCommand::Verify(args) => verify(session, args).await,
             BackupCommand::Ls { format } => list(session, format.clone()).await,
             BackupCommand::Passphrase { passphrase_file } => {
@@ -109,19 +114,6 @@ pub fn run<'a>(session: &'a mut Session, command: &'a BackupCommand) -> BoxedFut
             BackupCommand::Rm { local } => remove(session, *local).await,
         }
     })
-}
-
-/// Explains the answer of a daemon that lacks the route.
-fn unless_older(error: Error) -> Error {
-    match &error {
-        Error::Api {
-            code: Some(Code::NoSuchRoute),
-            ..
-        } => Error::Failed(
-            "'starling backup' needs a daemon with starling 0.5.0 or later: upgrade it".into(),
-        ),
-        _ => error,
-    }
 }
 
 /// Whether the daemon is in no swarm. If the user's role may not read `/info`, it is in one, because only a swarm has roles.
@@ -142,7 +134,14 @@ async fn set(session: &mut Session, args: &SetArgs, every: i64) -> Result<()> {
         ));
     }
     let (target, query) = args.read()?;
-    set_up(session, &Setup { target, every }, &query).await
+    let before = schedule::status(session).await?;
+    set_up(session, &Setup { target, every }, &query).await?;
+    match schedule::age_destination(&before) {
+        Some(former) => session.console.line(format!(
+            "This replaces the schedule with keys of age. Its files stay in {former}."
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Sets the destination of a swarm, and waits for the first backup of its state.
@@ -154,7 +153,7 @@ pub(crate) async fn set_up(
     let set = session
         .client
         .post("/swarm/backup/setup", query, Some(setup));
-    set.await.map_err(unless_older)?;
+    set.await?;
     session.console.line(format!(
         "Backups go to {}. Keep the passphrase elsewhere: a restore needs it.",
         setup.target.destination
@@ -176,7 +175,7 @@ async fn create(session: &mut Session) -> Result<()> {
     ensure_swarm(session).await?;
     if schedule::status(session).await?.schedule.is_none() {
         return Err(Error::Failed(
-            "the swarm's state has no destination: run 'starling backup set'".into(),
+            "the swarm's state has no destination: run 'starling backup set', or write a file with --output".into(),
         ));
     }
     schedule::run_now(session).await
@@ -191,8 +190,7 @@ async fn change_passphrase(session: &mut Session, file: &std::path::Path) -> Res
     session
         .client
         .post("/volume-backups/passphrase", &[], Some(&new))
-        .await
-        .map_err(unless_older)?;
+        .await?;
     session
         .console
         .line("All backups have the new passphrase. Keep it elsewhere: a restore needs it.")?;
@@ -207,11 +205,7 @@ async fn show(session: &mut Session, format: Option<&str>) -> Result<()> {
     let status = schedule::status(session).await?;
     let mut text = schedule::describe(&status);
     if !status.uses_target {
-        let overview: Overview = session
-            .client
-            .get("/volume-backups", &[])
-            .await
-            .map_err(unless_older)?;
+        let overview: Overview = session.client.get("/volume-backups", &[]).await?;
         text += &match overview.target {
             Some(target) if target.paused => format!(
                 "\nThis swarm is a clone, and only reads {}: 'starling backup set' gives it a destination of its own.",
@@ -226,8 +220,7 @@ async fn show(session: &mut Session, format: Option<&str>) -> Result<()> {
 
 async fn list(session: &mut Session, format: Option<String>) -> Result<()> {
     ensure_swarm(session).await?;
-    let listed = session.client.get("/swarm/backup/states", &[]).await;
-    let states: Vec<SavedState> = listed.map_err(unless_older)?;
+    let states: Vec<SavedState> = session.client.get("/swarm/backup/states", &[]).await?;
     let describe = |state: SavedState| {
         row([
             ("Time", state.time.to_string().into()),
@@ -249,10 +242,16 @@ async fn remove(session: &mut Session, is_local: bool) -> Result<()> {
         let text = "This host has no destination of its own now. The backups stay.";
         return session.console.line(text);
     }
-    let status = schedule::status(session).await?;
-    target::remove(session, false).await?;
-    session.console.line(match status.schedule.is_some() && !status.uses_target {
-        true => "Volumes are no longer saved, but 'starling swarm backup schedule' goes on. The backups stay.",
-        false => "Volumes and the swarm's state are no longer saved. The backups stay.",
-    })
+    let mut has_target = true;
+    // Only the schedule of `backup set` ends together with the destination.
+    if schedule::age_destination(&schedule::status(session).await?).is_some() {
+        let overview: Overview = session.client.get("/volume-backups", &[]).await?;
+        has_target = overview.target.is_some();
+        schedule::remove(session).await?;
+    }
+    if has_target {
+        target::remove(session, false).await?;
+    }
+    let text = "Volumes and the swarm's state are no longer saved. The backups stay.";
+    session.console.line(text)
 }

@@ -30,17 +30,6 @@ impl BackFlags {
         !self.yes && session.console.terminal && std::io::stdin().is_terminal()
     }
 
-    /// Fails unless the daemon has understood `--code-only`. An older one would roll back everything.
-    pub fn ensure_understood(&self, is_confirmed: bool) -> Result<()> {
-        match self.code_only && !is_confirmed {
-            true => Err(Error::Failed(
-                "--code-only needs Starling 0.5 or later on all managers: upgrade them first"
-                    .into(),
-            )),
-            false => Ok(()),
-        }
-    }
-
     /// Fails if there are `switches`, and the person who is asked declines them. A script has declined if one of the
     /// `differences` gives a path another volume.
     pub fn confirm<'a>(
@@ -188,20 +177,5 @@ mod tests {
             line(json!(["A=1", "B=1"]), json!(["A=1"])),
             r#"- C.Env: ["B=..."]"#
         );
-    }
-
-    #[test]
-    fn code_only_needs_a_daemon_that_confirms_it() {
-        for (code_only, is_confirmed, works) in [
-            (true, false, false),
-            (true, true, true),
-            (false, false, true),
-        ] {
-            let flags = BackFlags {
-                code_only,
-                yes: false,
-            };
-            assert_eq!(flags.ensure_understood(is_confirmed).is_ok(), works);
-        }
     }
 }

@@ -29,34 +29,3 @@ pub mod system;
 pub mod tasks;
 pub mod user;
 pub mod volume;
-
-/// Explains the answer of a daemon that lacks a route of 0.6.0.
-fn unless_0_5(error: client::Error) -> client::Error {
-    match &error {
-        client::Error::Api {
-            code: Some(notation::reason::Code::NoSuchRoute),
-            ..
-        } => client::Error::Failed(
-            "this command needs a daemon with starling 0.6.0 or later: upgrade it".into(),
-        ),
-        _ => error,
-    }
-}
-
-/// Reads a route that daemons up to 0.6.0 lack. `what` names the command in their refusal.
-async fn get_since_0_7<T: serde::de::DeserializeOwned>(
-    session: &console::session::Session,
-    path: &str,
-    query: &[(&str, &str)],
-    what: &str,
-) -> client::Result<T> {
-    match session.client.get(path, query).await {
-        Err(client::Error::Api {
-            code: Some(notation::reason::Code::NoSuchRoute),
-            ..
-        }) => Err(client::Error::Failed(format!(
-            "{what} needs a daemon with starling 0.7.0 or later: upgrade it"
-        ))),
-        answer => answer,
-    }
-}

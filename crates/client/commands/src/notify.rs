@@ -96,14 +96,8 @@ pub struct AddArgs {
 /// Runs the subcommand.
 pub fn run<'a>(session: &'a mut Session, command: &'a NotifyCommand) -> BoxedFuture<'a, ()> {
     Box::pin(async move {
-        // This also keeps a URL from a daemon that would not treat it as a secret.
-        let all: Vec<Receiver> = match session.client.get("/receivers", &[]).await {
-            Err(Error::Api { status: 404, .. }) => {
-                let text = "this daemon sends no notifications: they need Starling 0.4.0 or later";
-                return Err(Error::Failed(text.into()));
-            }
-            all => all?,
-        };
+        // This also keeps a URL from Docker's daemon, which would not treat it as a secret.
+        let all: Vec<Receiver> = session.client.get("/receivers", &[]).await?;
         match command {
             NotifyCommand::Add(args) => add(session, args).await,
             NotifyCommand::Ls(format) => format.write(
@@ -166,11 +160,6 @@ async fn add(session: &mut Session, args: &AddArgs) -> Result<()> {
         .client
         .post_json("/receivers/create", &[], Some(&spec));
     let created: ReceiverCreated = created.await?;
-    if args.releases && !created.releases {
-        session
-            .console
-            .line_err("WARNING: it gets only problems: --releases needs managers of 0.5.0");
-    }
     session.console.line(created.name)?;
     match created.signing_key.0.as_str() {
         "" => Ok(()),

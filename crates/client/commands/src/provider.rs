@@ -124,19 +124,15 @@ pub struct SetArgs {
 /// Runs the subcommand.
 pub fn run<'a>(session: &'a mut Session, command: &'a ProviderCommand) -> BoxedFuture<'a, ()> {
     Box::pin(async move {
-        // This also keeps a token from a daemon that would not treat it as a secret.
-        let all = list(session).await?;
+        // Another daemon would not treat a token as a secret.
+        session.client.require_starling("'provider'").await?;
         match command {
             ProviderCommand::Set(args) => set(session, args).await,
-            ProviderCommand::Ls(format) => format.write(
-                session,
-                &LAYOUT,
-                all.into_iter().map(provider_row).collect(),
-            ),
-            ProviderCommand::Test { name, format } => {
-                let is_known = all.iter().any(|it| it.name == *name);
-                test(session, name, is_known, format).await
+            ProviderCommand::Ls(format) => {
+                let rows = list(session).await?.into_iter().map(provider_row);
+                format.write(session, &LAYOUT, rows.collect())
             }
+            ProviderCommand::Test { name, format } => test(session, name, format).await,
             ProviderCommand::Rm { names } => {
                 let remove = async |session: &mut Session, name: &str| {
                     session
@@ -152,12 +148,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a ProviderCommand) -> BoxedF
 }
 
 pub(crate) async fn list(session: &Session) -> Result<Vec<Provider>> {
-    match session.client.get("/providers", &[]).await {
-        Err(Error::Api { status: 404, .. }) => Err(Error::Failed(
-            "this daemon knows no providers: they need Starling 0.5.0 or later".into(),
-        )),
-        all => all,
-    }
+    session.client.get("/providers", &[]).await
 }
 
 async fn set(session: &mut Session, args: &SetArgs) -> Result<()> {
@@ -219,14 +210,9 @@ fn read(path: &str, flag: &str) -> Result<String> {
     })
 }
 
-async fn test(session: &mut Session, name: &str, is_known: bool, format: &Format) -> Result<()> {
+async fn test(session: &mut Session, name: &str, format: &Format) -> Result<()> {
     let path = object("/providers", name, "/test")?;
-    let all: Vec<ProviderFinding> = match session.client.post_json(&path, &[], None::<&()>).await {
-        Err(Error::Api { status: 404, .. }) if is_known => Err(Error::Failed(
-            "this daemon cannot test providers: that needs Starling 0.6.0 or later".into(),
-        )),
-        all => all,
-    }?;
+    let all: Vec<ProviderFinding> = session.client.post_json(&path, &[], None::<&()>).await?;
     let (failed, count) = (all.iter().filter(|it| it.failed).count(), all.len());
     let rows = all.into_iter().map(|it| {
         row([

@@ -1,12 +1,10 @@
 //! `route`: the routes of services, their certificates and their access log.
 
 use api_types::routing::{AccessLog, Route, RouteCa};
-use api_types::user::Caller;
 use clap::Subcommand;
-use client::{BoxedFuture, Error, Result};
+use client::{BoxedFuture, Result};
 use console::listing::{Format, Layout, Row, row};
 use console::session::{Session, object};
-use notation::reason::Code;
 
 /// The text after the help of `route`.
 pub const HELP: &str = "\
@@ -84,10 +82,7 @@ fn host_name(text: &str) -> std::result::Result<String, String> {
 
 /// Runs the subcommand.
 pub fn run<'a>(session: &'a mut Session, command: &'a RouteCommand) -> BoxedFuture<'a, ()> {
-    Box::pin(async move {
-        let done = execute(session, command).await;
-        unless_too_old(session, "'starling route'", done).await
-    })
+    Box::pin(execute(session, command))
 }
 
 async fn execute(session: &mut Session, command: &RouteCommand) -> Result<()> {
@@ -154,43 +149,6 @@ fn route_row(route: &Route) -> Row {
         ("Error", error.into()),
         ("Retry", time(certificate.retry_at).into()),
     ])
-}
-
-/// Fails if the daemon predates routes, because it would ignore the label or field that `what` sets.
-pub fn require<'a>(session: &'a Session, what: &'a str) -> BoxedFuture<'a, ()> {
-    Box::pin(async move {
-        let is_too_old = match session.client.get_bytes("/routes", &[]).await {
-            Err(Error::Api {
-                status: 404, code, ..
-            }) => code != Some(Code::NotFound),
-            // An older daemon answers 403 for an unknown path, except to admins. A daemon that knows this path refuses it
-            // only to monitors.
-            Err(Error::Api { status: 403, .. }) => {
-                let caller: Caller = session.client.get("/whoami", &[]).await?;
-                caller.spec.role != "monitor"
-            }
-            // The daemon knows the path. If the cause matters, the next request reports it.
-            Ok(_) | Err(Error::Api { .. }) => false,
-            Err(err) => return Err(err),
-        };
-        match is_too_old {
-            true => Err(Error::Failed(format!(
-                "the daemon is too old for {what}: upgrade it to this version of Starling"
-            ))),
-            false => Ok(()),
-        }
-    })
-}
-
-/// Replaces the error with which a daemon that predates routes refuses the command `what`.
-pub(crate) async fn unless_too_old(session: &Session, what: &str, done: Result<()>) -> Result<()> {
-    if let Err(Error::Api {
-        status: 403 | 404, ..
-    }) = done
-    {
-        require(session, what).await?;
-    }
-    done
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ async fn route(state: Arc<State>, request: Request<Incoming>) -> Result<Answer, 
     }
 }
 
-/// Describes the context. The user is absent if the daemon is older, or cannot be reached.
+/// Describes the context. The user is absent if the daemon is Docker's, or cannot be reached.
 async fn session(state: &State) -> Answer {
     let asking = async {
         let mut request = Request::new(Full::default());

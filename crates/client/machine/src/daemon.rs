@@ -22,7 +22,9 @@ pub(crate) struct Daemon {
 impl Daemon {
     pub(crate) async fn connect(machine: &Machine) -> Result<Daemon> {
         machine.check_running()?;
-        let client = Client::new(machine.host()?.unattended(), None);
+        let mut client = Client::new(machine.host()?.unattended(), None);
+        // A machine of any release must be listed, upgraded and removed.
+        client.accept_any_release();
         match (
             in_time(client.get("/info", &[])).await,
             machine.driver.login(),

@@ -8,7 +8,7 @@ use client::Result;
 /// Returns the images from no registry that this node may be the only one to hold.
 pub(crate) async fn last_copies(manager: &Daemon, node: &str) -> Result<Vec<SwarmImage>> {
     let mut images: Vec<SwarmImage> = match manager.client.get("/swarm/images", &[]).await {
-        // Older managers keep no copies.
+        // Docker's managers keep no copies.
         Err(err) if err.is_not_found() => Vec::new(),
         images => images?,
     };

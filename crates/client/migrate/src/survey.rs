@@ -26,7 +26,7 @@ pub(crate) async fn target(client: &Client) -> Result<Target> {
     let ours = cluster.spec.starling.as_ref();
     if ours.and_then(|it| it.volume_claims.value()) != Some(&true) {
         return Err(Error::usage(
-            "'migrate' needs volume claims, which keep services with their data: upgrade all nodes to Starling 0.3 or later, and run 'starling swarm update --volume-claims'",
+            "'migrate' needs volume claims, which keep services with their data: run 'starling swarm update --volume-claims'",
         ));
     }
     let volumes: VolumeList = client.get("/volumes", &[("claims", "1")]).await?;

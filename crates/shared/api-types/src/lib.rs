@@ -30,6 +30,7 @@ pub mod network;
 pub mod notify;
 pub mod provider;
 pub mod reboot;
+pub mod release;
 pub mod routing;
 pub mod schedule;
 pub mod secret_or_config;

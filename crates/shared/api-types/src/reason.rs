@@ -37,10 +37,7 @@ impl TaskStatus {
 impl ImageNote {
     /// What `note` says about the image, in a response that has the image note `sent`.
     pub fn reason_of(note: &str, sent: Option<&ImageNote>) -> Option<ImageReason> {
-        match sent {
-            Some(sent) => ImageReason::named(&sent.reason).filter(|_| sent.message == note),
-            None => released::image_reason(note),
-        }
+        ImageReason::named(&sent.filter(|it| it.message == note)?.reason)
     }
 }
 

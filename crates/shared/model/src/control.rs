@@ -466,7 +466,7 @@ pub struct Outage {
 }
 
 impl Outage {
-    /// An outage that another node has reported. Nodes up to 0.3.0 send no `code`.
+    /// An outage that another node has reported. Some calls send only a status, without a `code`.
     pub fn received(code: &str, text: String) -> Outage {
         let code = match code {
             "" => released::unavailable_code(&text),
@@ -493,7 +493,7 @@ impl ControlError {
     /// Docker's message when the managers have no quorum.
     pub const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
 
-    /// An [`Outage`] with this code. Nodes up to 0.3.0 read the text instead, so it must stay as `released` knows it.
+    /// An [`Outage`] with this code. Some calls send only the text, so it must stay as `released` knows it.
     pub fn unavailable(code: Code, text: impl Into<String>) -> ControlError {
         let text = text.into();
         ControlError::Unavailable(Outage { code, text })
@@ -505,12 +505,9 @@ impl ControlError {
         ControlError::InvalidValue { code, field, text }
     }
 
-    /// An invalid argument that another manager has reported. Managers up to 0.3.0 send no `code` and no `field`.
+    /// An invalid argument that another manager has reported.
     pub fn invalid_received(code: &str, field: &str, text: String) -> ControlError {
-        let code = match code {
-            "" => released::invalid_code(&text),
-            name => Code::named(name),
-        };
+        let code = Code::named(code);
         match (code.unwrap_or(Code::InvalidArgument), Field::named(field)) {
             (Code::InvalidArgument, None) => ControlError::InvalidArgument(text),
             (code, field) => ControlError::InvalidValue { code, field, text },

@@ -162,6 +162,8 @@ kinds! {
         "a scheduled backup is stored";
     BackupPaused "backup-paused" "backup" "A clone does not back up its state to the original's destination"
         "the schedule is replaced";
+    BackupScheduleOutdated "backup-schedule-outdated" "backup" "The state is saved by a schedule with keys of age, which no command can change"
+        "`backup set` replaces it";
     BackupPredatesCa "backup-predates-ca" "backup" "The CA was rotated after the last backup, so workers would refuse a manager restored from it"
         "a backup succeeds";
     BackupPredatesTarget "backup-predates-target" "backup" "The last backup of the state has an outdated destination or credentials for volumes' backups"
@@ -251,6 +253,7 @@ impl Kind {
                 | Kind::RootCertificate
                 | Kind::UserCertificate
                 | Kind::BackupOverdue
+                | Kind::BackupScheduleOutdated
                 | Kind::HostFailedOver
                 | Kind::VolumeFailedOver
         )

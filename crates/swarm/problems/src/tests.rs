@@ -600,7 +600,7 @@ fn the_quorum_is_at_risk_when_a_manager_is_lost_and_no_other_may_be() {
 }
 
 #[test]
-fn a_late_backup_and_a_frozen_service_are_problems() {
+fn an_outdated_schedule_a_late_backup_and_a_frozen_service_are_problems() {
     let (store, service) = with_service(Mode::default());
     let mut cluster = Cluster::clone(store.cluster().unwrap());
     cluster.backups.schedule = Some(model::backup::Schedule {
@@ -611,6 +611,13 @@ fn a_late_backup_and_a_frozen_service_are_problems() {
         destination: "/b".into(),
         s3: None,
         paused: false,
+    });
+    let found = upkeep::of_swarm(&store, &cluster, Timestamp(0) + HOUR);
+    assert_eq!(ids(found), "backup-schedule-outdated/swarm");
+    cluster.backups.schedule = Some(model::backup::Schedule {
+        state_key: model::volume::backup::KeyBytes(vec![1]),
+        every: HOUR,
+        ..Default::default()
     });
     assert_eq!(upkeep::of_swarm(&store, &cluster, Timestamp(0) + HOUR), []);
     cluster

@@ -72,17 +72,18 @@ pub fn of_backups(cluster: &Cluster, nodes: &[&Node]) -> Vec<Problem> {
             on_host(&run.host, Kind::BackupFailed.warning(SWARM, text, remedy)),
         ));
     }
-    if let Some(schedule) = backups.schedule.as_ref().filter(|it| it.paused) {
+    if backups.schedule.as_ref().is_some_and(|it| it.paused) {
         let text = "the schedule of backups is paused, because this swarm is a clone";
-        let remedy = match schedule.uses_destination() {
-            true => {
-                "give it another destination with `starling backup set`, or remove it with `starling backup rm`"
-            }
-            false => {
-                "give it another destination with `starling swarm backup schedule set`, or remove it with `starling swarm backup schedule rm`"
-            }
-        };
+        let remedy = "give it another destination with `starling backup set`, or remove it with `starling backup rm`";
         all.push(Kind::BackupPaused.warning(SWARM, text, remedy));
+    }
+    if backups
+        .active_schedule()
+        .is_some_and(|it| !it.uses_destination())
+    {
+        let text = "the swarm's state is saved by an outdated schedule with keys of age, which does not run after deploys";
+        let remedy = "replace it with `starling backup set`";
+        all.push(Kind::BackupScheduleOutdated.warning(SWARM, text, remedy));
     }
     let remedy = match backups.active_schedule() {
         Some(_) => "make a new one with `starling backup create`",

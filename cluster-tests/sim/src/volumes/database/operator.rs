@@ -324,7 +324,7 @@ impl World {
         self.ask(Write::UpdateNode { id, version, spec })
     }
 
-    /// `volume failover`, for which the API chooses the youngest copy that it has heard of.
+    /// A failover without a node, for which the API chooses the youngest copy that it has heard of.
     pub(super) fn fail_over(&mut self, host: Option<usize>, force: bool) -> Result<(), String> {
         let heard = self.standbys();
         let copies = heard.iter().flat_map(|it| &it.copies);

@@ -36,7 +36,8 @@ fn a_stale_standby_takes_over_only_by_hand() -> Result<()> {
         it["Host"] == primary.name() && is_set(&it["Standbys"]["Obstacle"])
     })?;
     writer.has_run_on(&[primary])?;
-    println!("{}", swarm.cli("volume failover data")?);
+    let line = format!("volume use data {}:standby", standby.name());
+    println!("{}", swarm.cli(&line)?);
     writer.continues(&[primary, standby], kept)?;
     swarm.take_down()
 }
@@ -50,20 +51,12 @@ fn without_leases_a_failover_needs_force() -> Result<()> {
     let (primary, standby) = swarm.copied("data", 1)?;
     primary.cut()?;
     sleep(BEYOND_A_LEASE);
-    has(
-        &swarm
-            .cluster
-            .leader()?
-            .cli_refuses("volume failover data", &[])?,
-        "--force",
-    )?;
+    let line = format!("volume use data {}:standby", standby.name());
+    has(&swarm.cluster.leader()?.cli_refuses(&line, &[])?, "--force")?;
     writer.has_not_paused(primary, kept)?;
     primary.crash()?;
     let rows = fs::read(files(primary, "data").join("rows"))?;
-    println!(
-        "{}",
-        swarm.cli(&format!("volume failover data {} --force", standby.name()))?
-    );
+    println!("{}", swarm.cli(&format!("{line} --force"))?);
     writer.continues(&[primary, standby], kept)?;
     primary.start()?;
     keeps_retired(primary, "data", "rows", &rows)?;
@@ -108,7 +101,7 @@ fn set_backup_destination(swarm: &Swarm) -> Result<()> {
     let (destination, passphrase) = (destination.display(), passphrase.display());
     swarm
         .cli(&format!(
-            "volume backup target set {destination} --passphrase-file {passphrase}"
+            "backup set {destination} --passphrase-file {passphrase}"
         ))
         .map(drop)
 }
@@ -144,7 +137,7 @@ fn ten_volumes_fail_over_at_once_and_their_backups_continue() -> Result<()> {
     }
     for Writer { name, .. } in &writers {
         swarm.cli(&format!("volume backup create {name}"))?;
-        swarm.cli(&format!("volume backup check --read-data {name}"))?;
+        swarm.cli(&format!("volume backup verify --read-data {name}"))?;
         swarm.copied(name, 1)?;
     }
     swarm.take_down()

@@ -186,7 +186,7 @@ fn repair(site: &Site) -> Result<()> {
             site.cli("volume backup create data").is_err(),
             "the damage was not found"
         );
-        site.cli("volume backup repair --force data")?;
+        site.cli("volume backup verify --repair --force data")?;
     } else {
         let table = fs::read(files(site.workers()?.0, "data").join("files/table"))?;
         let copy = site.damage_standby(false)?;

@@ -134,7 +134,7 @@ impl Site {
     pub(super) fn back_up(&self) -> Result<String> {
         sh(
             self.manager(),
-            "[ -d backups ] || { mkdir backups; echo correct horse battery | starling volume backup target set $PWD/backups --passphrase-file -; }",
+            "[ -d backups ] || { mkdir backups; echo correct horse battery | starling backup set $PWD/backups --passphrase-file -; }",
         )?;
         let before = self.cli("volume backup ls -q data").unwrap_or_default();
         self.cli("volume backup create data")?;

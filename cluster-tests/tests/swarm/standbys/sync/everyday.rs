@@ -13,7 +13,7 @@ fn a_restored_path_and_the_writes_of_a_one_off_task_survive_the_host() -> Result
     let (m1, destination) = (db.0.cluster.host("m1"), db.0.shared("backups"));
     db.in_step()?;
     sh(m1, &format!(
-        "mkdir {0}; echo correct horse battery staple | starling volume backup target set {0} --passphrase-file -
+        "mkdir {0}; echo correct horse battery staple | starling backup set {0} --passphrase-file -
         starling service run --volumes db sh -ec 'cd /data; mkdir -m 750 up; echo one >up/a; ln up/a up/b; ln -s /etc up/l
             chown -R 33:34 up; chmod 640 up/a'
         starling volume backup create data",

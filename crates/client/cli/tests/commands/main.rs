@@ -1,5 +1,6 @@
 //! Runs whole commands against a mock daemon, and checks their requests, output and exit codes.
 
+mod backups;
 mod bodies;
 mod client_only;
 mod config;
@@ -12,6 +13,7 @@ mod json_progress;
 mod machines;
 mod moves;
 mod nodes;
+mod other_daemons;
 mod registry;
 mod routes;
 mod service_updates;

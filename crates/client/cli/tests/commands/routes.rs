@@ -1,6 +1,6 @@
 //! `route`, `address`, and the flags of other commands for routes.
 
-use super::daemon::{Daemon, error, json, start};
+use super::daemon::{Daemon, json, start};
 use super::{RunResult, run};
 use serde_json::{Value, json};
 
@@ -144,56 +144,6 @@ fn flags_change_labels_and_settings() {
     );
     let spec = sent(&daemon, "user update ci --host c --host-rm a");
     assert_eq!(spec["Hosts"], json!(["b", "c"]));
-}
-
-#[test]
-fn an_older_daemon_must_be_upgraded_and_gets_no_write() {
-    // It refuses an unknown path to all but admins.
-    for status in [404, 403] {
-        let daemon = start(
-            &format!("route-old-{status}"),
-            move |request| match &*request.path {
-                "/whoami" => json(r#"{"Spec":{"Role":"deployer"}}"#),
-                _ => error(status, "page not found"),
-            },
-        );
-        for (line, what) in [
-            ("route ls", "'starling route'"),
-            ("route ca", "'starling route'"),
-            ("address ls", "'starling address'"),
-            ("address rm 192.0.2.10", "'starling address'"),
-            ("service create --route http://a i", "--route"),
-            ("service update --route-add http://a web", "--route-add"),
-            ("service update --unhealthy unready web", "--unhealthy"),
-            ("swarm init --acme-email a@b", "--acme-email"),
-            ("swarm update --trusted-proxy ::1", "--trusted-proxy"),
-            ("user create ci --role deployer --host a -o -", "--host"),
-            ("user update ci --host-add a", "--host-add"),
-        ] {
-            let cmd = typed(&daemon, line);
-            let why = format!("too old for {what}: upgrade it");
-            assert!(
-                cmd.code == 1 && cmd.err.contains(&why),
-                "{line}: {}",
-                cmd.err
-            );
-        }
-        assert!(
-            daemon
-                .request_lines()
-                .iter()
-                .all(|it| it.starts_with("GET "))
-        );
-    }
-}
-
-#[test]
-fn what_a_current_daemon_does_not_find_is_reported_as_it_is() {
-    let daemon = start("route-missing", |request| match &*request.path {
-        "/routes" => json("[]"),
-        _ => error(404, "no CA yet"),
-    });
-    assert!(typed(&daemon, "route ca").err.contains("no CA yet"));
 }
 
 #[test]

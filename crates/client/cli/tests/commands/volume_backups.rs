@@ -69,7 +69,11 @@ fn a_restore_or_a_check_succeeds_only_with_its_last_line() {
         let request = "POST /volume-backups/copy/restore?at=1609459200.000000000&from=data&force=1";
         assert_eq!(daemon.request_lines(), [request]);
         assert_eq!(
-            run(&daemon, &["volume", "backup", "check", "data"]).code,
+            run(
+                &daemon,
+                &["volume", "backup", "verify", "--read-data", "data"]
+            )
+            .code,
             code
         );
     }

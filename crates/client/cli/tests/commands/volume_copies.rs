@@ -191,7 +191,7 @@ fn the_service_starts_again_after_a_failure_and_is_not_stopped_for_a_refusal() {
     );
     assert_eq!((changes(&daemon).len(), replicas(&daemon)), (3, value!(1)));
 
-    for (status, words) in [(409, "no luck"), (403, "no luck"), (501, "upgrade it")] {
+    for (status, words) in [(409, "no luck"), (403, "no luck")] {
         let daemon = swarm("use-refused", failing(REINSTATE, status));
         for copy in ["w2:ab", "backup:4f2a91c3"] {
             let cmd = volume(&daemon, &format!("use data {copy}"));
@@ -212,44 +212,4 @@ fn a_claim_that_is_elsewhere_fails_the_command() {
         "{}",
         cmd.err
     );
-}
-
-#[test]
-fn a_restore_by_the_client_that_fails_halfway_puts_the_present_data_back() {
-    let daemon = swarm("restore-halfway", |request| {
-        let backup = value!({"ID": "4f2a91c300", "Time": "2020-01-02T00:00:00Z"});
-        let both = |make: &dyn Fn(&str) -> Value| value!([make("data"), make("more")]);
-        let claims = both(&|name| {
-            value!({"Volume": name, "NodeID": "n1", "Host": "w1", "Status": "ready",
-            "Services": ["db"], "Backups": {"LastGood": backup}})
-        });
-        let mounts =
-            both(&|name| value!({"Type": "volume", "Source": name, "Target": format!("/{name}")}));
-        let answer = match request.path.split('?').next().unwrap() {
-            "/volumes" => value!({"Starling": {"Claims": claims}}),
-            "/services" if request.path.contains("namespace") => {
-                value!([{"ID": "s1", "Spec": {"Name": "db", "TaskTemplate": {"ContainerSpec": {"Mounts": mounts}}}}])
-            }
-            "/stacks/shop/restore" => return Some(error(501, "a node runs 0.6.0")),
-            "/volumes/more/reinstate" if request.path.contains("dryRun") => value!({}),
-            "/volumes/more/reinstate" => return Some(error(409, "no luck")),
-            "/volume-backups/more/list" => value!([backup]),
-            files if files.ends_with("/files") => value!({"Backup": backup}),
-            _ => return None,
-        };
-        Some(json(&answer.to_string()))
-    });
-    let cmd = run(&daemon, &["stack", "restore", "--at", "1m", "shop"]);
-    assert!(
-        cmd.code == 1 && cmd.err.contains("volume data has its present data again"),
-        "{}",
-        cmd.err
-    );
-    let lines = daemon.request_lines();
-    let last_switch = lines.iter().rfind(|it| it.contains("/reinstate")).unwrap();
-    assert!(
-        last_switch.contains("/data/reinstate?copy=data.retired-cd"),
-        "{last_switch}"
-    );
-    assert_eq!(replicas(&daemon), value!(1));
 }

@@ -51,7 +51,6 @@ fn a_global_service_without_an_eligible_node_ends_the_wait() {
     const AGENT: &str = r#"{"ID":"s1","Version":{"Index":3},"Spec":{"Name":"agent","Mode":{"Global":{}},"TaskTemplate":{"Placement":{"Constraints":["node.labels.disk==ssd"]}}}}"#;
     let daemon = start("nowhere", |request| match request.path.as_str() {
         "/services/create" => json(r#"{"ID":"s1","Warnings":null}"#),
-        "/version" => json(r#"{"Platform":{"Name":"Starling"}}"#),
         "/services/s1/update?registryAuthFrom=spec&dryRun=1&version=3" => json(r#"{"Version":3}"#),
         path if path.starts_with("/services/s1?") => json(AGENT),
         path if path.starts_with("/tasks?") => json("[]"),
@@ -74,22 +73,24 @@ fn a_global_service_without_an_eligible_node_ends_the_wait() {
 fn no_dry_run_is_sent_to_a_docker_daemon() {
     let version_requested = std::sync::Arc::new(AtomicBool::new(false));
     let seen = version_requested.clone();
-    let daemon = start("docker", move |request| match request.path.as_str() {
-        "/services/create" => json(r#"{"ID":"s1","Warnings":null}"#),
-        "/version" => {
-            seen.store(true, Ordering::SeqCst);
-            json(r#"{"Platform":{"Name":"Docker Engine - Community"}}"#)
+    let daemon = super::daemon::start_as("Docker/26.1.5 (linux)", "docker", move |request| {
+        match request.path.as_str() {
+            "/services/create" => json(r#"{"ID":"s1","Warnings":null}"#),
+            "/version" => {
+                seen.store(true, Ordering::SeqCst);
+                json(r#"{"Platform":{"Name":"Docker Engine - Community"}}"#)
+            }
+            // The node joins after that request.
+            path if path.starts_with("/tasks?") && seen.load(Ordering::SeqCst) => json(
+                r#"[{"ID":"t1","NodeID":"n1","DesiredState":"running","Status":{"State":"running"}}]"#,
+            ),
+            path if path.starts_with("/tasks?") => json("[]"),
+            path if path.starts_with("/services/s1?") => json(
+                r#"{"ID":"s1","Spec":{"Name":"agent","Mode":{"Global":{}},"UpdateConfig":{"Monitor":1}}}"#,
+            ),
+            "/nodes" => json(r#"[{"ID":"n1","Status":{"State":"ready"}}]"#),
+            other => error(500, other),
         }
-        // The node joins after that request.
-        path if path.starts_with("/tasks?") && seen.load(Ordering::SeqCst) => json(
-            r#"[{"ID":"t1","NodeID":"n1","DesiredState":"running","Status":{"State":"running"}}]"#,
-        ),
-        path if path.starts_with("/tasks?") => json("[]"),
-        path if path.starts_with("/services/s1?") => json(
-            r#"{"ID":"s1","Spec":{"Name":"agent","Mode":{"Global":{}},"UpdateConfig":{"Monitor":1}}}"#,
-        ),
-        "/nodes" => json(r#"[{"ID":"n1","Status":{"State":"ready"}}]"#),
-        other => error(500, other),
     });
     let create = ["service", "create", "--mode", "global", "-q"];
     assert_success(&run(

@@ -24,7 +24,7 @@ const SILENCE: Duration = Duration::from_secs(2);
 const LONG_SILENCE: Duration = Duration::from_secs(5);
 
 impl Failover {
-    /// Returns `None` unless the daemon can serve. One that is older, or in no swarm, tells no quorum.
+    /// Returns `None` unless the daemon can serve. One that is Docker's, or in no swarm, tells no quorum.
     async fn probe(&self, host: &Host) -> Option<Target> {
         let request = crate::request(Method::GET, "/_ping?managers=1", crate::empty());
         let request = request.ok()?.map(|_| Bytes::new());

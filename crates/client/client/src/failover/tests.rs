@@ -16,7 +16,7 @@ enum Mode {
     NoQuorum,
     /// It takes one request, and goes down before it responds.
     Dies,
-    OlderAndDies,
+    AloneAndDies,
 }
 
 struct Fake {
@@ -55,11 +55,11 @@ impl Fake {
             let (status, body) = match mode {
                 Mode::Closes => return None,
                 Mode::Silent => continue,
-                Mode::Dies | Mode::OlderAndDies if !is_probe => {
+                Mode::Dies | Mode::AloneAndDies if !is_probe => {
                     *lock(&self.mode) = Mode::Closes;
                     return None;
                 }
-                Mode::OlderAndDies => (200, json!("OK")),
+                Mode::AloneAndDies => (200, json!("OK")),
                 Mode::NoQuorum => (500, json!({"message": "none", "code": "no-leader"})),
                 Mode::Foreign => (200, json!({"ClusterID": "other"})),
                 Mode::Serves | Mode::Dies => (
@@ -149,8 +149,8 @@ async fn a_write_is_repeated_with_its_id() {
 #[tokio::test]
 async fn a_write_is_not_repeated_unless_its_id_counts() {
     for (own, other, line) in [
-        (Mode::OlderAndDies, Mode::Serves, "POST /services/create"),
-        (Mode::Dies, Mode::OlderAndDies, "POST /services/create"),
+        (Mode::AloneAndDies, Mode::Serves, "POST /services/create"),
+        (Mode::Dies, Mode::AloneAndDies, "POST /services/create"),
         (Mode::Dies, Mode::Foreign, "POST /services/create"),
         (Mode::Dies, Mode::Serves, "POST /users/create"),
         (

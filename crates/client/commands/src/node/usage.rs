@@ -19,8 +19,7 @@ pub(super) async fn add<'a>(
     session: &Session,
     rows: impl Iterator<Item = (&'a Node, &'a mut Row)>,
 ) -> Result<()> {
-    let all: Vec<NodeUsage> =
-        crate::get_since_0_7(session, "/swarm/usage", &[], "'node ls --usage'").await?;
+    let all: Vec<NodeUsage> = session.client.get("/swarm/usage", &[]).await?;
     for (node, row) in rows {
         let values = all.iter().find(|it| it.node_id == node.id).map(values);
         for (field, value) in FIELDS.into_iter().zip(values.unwrap_or_default()) {

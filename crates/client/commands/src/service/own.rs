@@ -165,7 +165,7 @@ fn dependency(text: &str) -> ServiceDependency {
 }
 
 impl OwnFlags {
-    /// Fails if the daemon would ignore `--unhealthy`, or the `routes` that are given with `flag`.
+    /// Fails for Docker's daemon, which would ignore `--unhealthy`, or the `routes` that are given with `flag`.
     pub(super) async fn require(
         &self,
         session: &Session,
@@ -174,8 +174,8 @@ impl OwnFlags {
     ) -> Result<()> {
         match (routes, &self.unhealthy) {
             ([], None) => Ok(()),
-            ([], Some(_)) => crate::route::require(session, "--unhealthy").await,
-            _ => crate::route::require(session, flag).await,
+            ([], Some(_)) => session.client.require_starling("--unhealthy").await,
+            _ => session.client.require_starling(flag).await,
         }
     }
 

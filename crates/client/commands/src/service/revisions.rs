@@ -86,7 +86,6 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
     let plan_in = |answer: &[u8]| api_types::from_json::<DryRunPlan>(answer).unwrap_or_default();
     if args.plan.dry_run {
         let answer = update::post(session, &service, &trial).await?;
-        args.back.ensure_understood(plan_in(&answer).code_only)?;
         let of = match args.to {
             Some(number) => format!("a rollback of {} to revision {number}", args.service),
             None => format!("a rollback of {}", args.service),
@@ -97,11 +96,12 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
             .await;
     }
     let mut plan = DryRunPlan::default();
-    // Docker, which has no history, would ignore the parameter of the dry run, and roll back.
-    if (args.back.code_only || !args.back.yes) && read(session, &args.service).await.is_ok() {
+    // Docker, which has no history, has no dry run either.
+    if (args.back.code_only || !args.back.yes)
+        && read(session, &args.service).await.is_ok()
+    {
         plan = plan_in(&update::post(session, &service, &trial).await?);
     }
-    args.back.ensure_understood(plan.code_only)?;
     if !args.quiet && args.back.code_only {
         session
             .console

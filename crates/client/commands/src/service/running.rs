@@ -176,8 +176,8 @@ pub(super) async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Re
         request.services.push(update::read(session, name).await?.id);
     }
     let named = Vec::from_iter(request.services.iter().map(|id| ("service", id.as_str())));
-    let suggested = crate::get_since_0_7(session, "/swarm/balance", &named, "--move-volumes").await;
-    // Without the option, they serve only for a hint, which a deployer or an older swarm does without.
+    let suggested = session.client.get("/swarm/balance", &named).await;
+    // Without the option, they serve only for a hint, which a deployer does without.
     let volumes: Vec<SuggestedMove> = if args.move_volumes {
         suggested?
     } else {

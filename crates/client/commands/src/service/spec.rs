@@ -174,7 +174,7 @@ pub async fn is_only_here(session: &Session, image: &Reference) -> bool {
     if digests.any(|it| Reference::parse(it).is_ok_and(|it| it.name == image.name)) {
         return false;
     }
-    // This fails with Docker, and while an older manager remains.
+    // This fails with Docker.
     let shared: Result<Vec<SwarmImage>> = client.get("/swarm/images", &[]).await;
     image.digest.is_none() && shared.is_ok()
 }

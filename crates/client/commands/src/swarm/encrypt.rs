@@ -19,10 +19,6 @@ fn is_set(spec: &Spec) -> bool {
         .any(|it| it.encrypt.value() == Some(&true))
 }
 
-fn ignored() -> Error {
-    Error::Failed("--encrypt is not in force, and only the other flags were applied: it needs Starling 0.5.0 or later".into())
-}
-
 fn name_port(session: &mut Session, port: u32) {
     let port = port.try_into().unwrap_or_default();
     tell(
@@ -41,13 +37,10 @@ pub(super) fn tell(session: &mut Session, tunnels: Option<&StarlingTunnels>) {
     }
 }
 
-pub(super) fn after_init(session: &mut Session, info: &Info, asked: Option<bool>) -> Result<()> {
-    match &info.cluster {
-        Some(cluster) if is_set(&cluster.spec) => name_port(session, cluster.data_path_port + 1),
-        Some(_) if asked == Some(true) => return Err(ignored()),
-        _ => {}
+pub(super) fn after_init(session: &mut Session, info: &Info) {
+    if let Some(cluster) = info.cluster.as_ref().filter(|it| is_set(&it.spec)) {
+        name_port(session, cluster.data_path_port + 1);
     }
-    Ok(())
 }
 
 /// Waits until all hosts have switched. The swarm goes on without this command.
@@ -56,7 +49,9 @@ pub(super) async fn after_update(session: &mut Session, on: bool) -> Result<()> 
     loop {
         let swarm: Swarm = session.client.get("/swarm", &[]).await?;
         if is_set(&swarm.spec) != on {
-            return Err(ignored());
+            return Err(Error::Failed(
+                "somebody has changed --encrypt meanwhile".into(),
+            ));
         }
         match (swarm.starling.unwrap_or_default().encryption.as_str(), on) {
             ("", false) => return Ok(()),

@@ -12,9 +12,9 @@ mod token;
 mod unlock;
 pub mod what_if;
 
-pub use self::backup::VerifyArgs;
 pub(crate) use self::backup::s3::S3Flags;
-pub(crate) use self::backup::{print, schedule, verify};
+pub use self::backup::{CreateArgs, VerifyArgs};
+pub(crate) use self::backup::{print, save_to_file, schedule, verify};
 
 use crate::parse::csv;
 use api_types::starling::Change;
@@ -68,9 +68,6 @@ pub enum SwarmCommand {
         #[command(subcommand)]
         command: token::TokenCommand,
     },
-    /// Save the swarm's state to an encrypted file, once or by schedule
-    #[command(hide = true, after_help = backup::HELP)]
-    Backup(backup::BackupArgs),
     /// Recover or clone a swarm from a backup
     #[command(after_help = backup::restore::HELP)]
     Restore(backup::restore::RestoreArgs),
@@ -204,6 +201,14 @@ pub struct SpecFlags {
 }
 
 impl SpecFlags {
+    /// Fails if a flag is given that Docker's daemon would ignore.
+    async fn require(&self, session: &Session) -> Result<()> {
+        if self.encrypt.is_some() {
+            session.client.require_starling("--encrypt").await?;
+        }
+        self.routing.require(session).await
+    }
+
     fn apply(&self, spec: &mut Spec) {
         self.routing.apply(spec);
         spec.orchestration.task_history_retention_limit = self
@@ -370,7 +375,6 @@ pub fn run<'a>(session: &'a mut Session, command: &'a SwarmCommand) -> BoxedFutu
             SwarmCommand::JoinToken(args) => join_token(session, args).await,
             SwarmCommand::Ca(args) => ca::run(session, args).await,
             SwarmCommand::Token { command } => token::run(session, command).await,
-            SwarmCommand::Backup(args) => backup::run(session, args).await,
             SwarmCommand::Restore(args) => backup::restore::run(session, args).await,
             SwarmCommand::Doctor(args) => doctor::run(session, args).await,
             SwarmCommand::WhatIf(args) => what_if::run(session, args).await,
@@ -413,7 +417,7 @@ impl InitArgs {
 const HINT: &str = "specify one with --advertise-addr";
 
 async fn init(session: &mut Session, args: &InitArgs) -> Result<()> {
-    args.spec.routing.require(session).await?;
+    args.spec.require(session).await?;
     // If this host is not in a swarm, there is nothing to recover and a new swarm is created.
     let rescue = args.force_new_cluster && {
         let info: Info = session.client.get("/info", &[]).await?;
@@ -454,8 +458,8 @@ async fn init(session: &mut Session, args: &InitArgs) -> Result<()> {
     if args.autolock {
         unlock::print_key(session, false).await?;
     }
-    encrypt::after_init(session, &info.swarm, args.spec.encrypt)?;
-    args.spec.routing.confirm(session).await
+    encrypt::after_init(session, &info.swarm);
+    Ok(())
 }
 
 async fn print_join_command(session: &mut Session, node: &str, role: &str) -> Result<()> {
@@ -570,13 +574,12 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
             "nothing to change: give at least one flag, see 'starling swarm update --help'",
         ));
     }
-    args.spec.routing.require(session).await?;
+    args.spec.require(session).await?;
     let mut swarm: Swarm = session.client.get("/swarm", &[]).await?;
     let was_locked = swarm.spec.encryption_config.auto_lock_managers;
     args.spec.apply(&mut swarm.spec);
     swarm.spec.encryption_config.auto_lock_managers = args.autolock.unwrap_or(was_locked);
     write(session, &swarm, None).await?;
-    args.spec.routing.confirm(session).await?;
     session.console.line("Swarm updated.")?;
     if args.autolock == Some(!was_locked) {
         unlock::after_change(session, !was_locked).await?;

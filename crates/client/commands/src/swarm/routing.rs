@@ -2,7 +2,7 @@
 
 use api_types::notify::Hidden;
 use api_types::starling::Change;
-use api_types::swarm::{Spec, Swarm};
+use api_types::swarm::Spec;
 use clap::Args;
 use client::{Error, Result};
 use console::session::Session;
@@ -86,7 +86,7 @@ fn subnet(text: &str) -> std::result::Result<String, String> {
 }
 
 impl RoutingFlags {
-    /// Fails if a flag is given that the daemon would ignore.
+    /// Fails if a flag is given that Docker's daemon would ignore.
     pub(super) async fn require(&self, session: &Session) -> Result<()> {
         let flags = [
             ("--acme-email", self.acme_email.is_some()),
@@ -97,22 +97,8 @@ impl RoutingFlags {
             ("--router-constraint", !self.router_constraint.is_empty()),
         ];
         match flags.iter().find(|it| it.1) {
-            Some((flag, _)) => crate::route::require(session, flag).await,
+            Some((flag, _)) => session.client.require_starling(flag).await,
             None => Ok(()),
-        }
-    }
-
-    /// Fails if the daemon has ignored the binding, as 0.4 does.
-    pub(super) async fn confirm(&self, session: &Session) -> Result<()> {
-        if self.acme_eab_key_file.is_none() {
-            return Ok(());
-        }
-        let swarm: Swarm = session.client.get("/swarm", &[]).await?;
-        match swarm.spec.starling.unwrap_or_default().acme_binding_id {
-            Change::Set(_) => Ok(()),
-            Change::Keep | Change::Clear => Err(Error::Failed(
-                "the daemon is too old for --acme-eab-id, and has applied only the other flags: upgrade it to this version of Starling".into(),
-            )),
         }
     }
 

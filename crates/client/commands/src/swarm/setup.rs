@@ -329,7 +329,6 @@ impl Setup<'_> {
             self.flags.routing.apply(&mut swarm.spec);
             if routing(&swarm.spec) != routing(&current.swarm.spec) {
                 super::write(session, &swarm, None).await?;
-                self.flags.routing.confirm(session).await?;
                 session
                     .console
                     .line("The settings for certificates and routers are saved.")?;

@@ -4,7 +4,6 @@ use api_types::what_if::{HostLoss, WhatIf};
 use clap::Args;
 use client::{Error, Result};
 use console::session::Session;
-use notation::reason::Code;
 
 pub(super) const HELP: &str = "\
 Run this on a manager. It simulates that one host loses power and stays off, and changes nothing.
@@ -40,17 +39,7 @@ pub(super) async fn run(session: &mut Session, args: &WhatIfArgs) -> Result<()> 
         other => other.map(str::to_owned),
     };
     let query = Vec::from_iter(node.as_deref().map(|node| ("node", node)));
-    let answer: WhatIf = match session.client.get("/swarm/what-if", &query).await {
-        Err(Error::Api {
-            code: Some(Code::NoSuchRoute),
-            ..
-        }) => {
-            return Err(Error::Failed(
-                "'swarm what-if' needs a daemon with starling 0.5.0 or later: upgrade it".into(),
-            ));
-        }
-        answer => answer?,
-    };
+    let answer: WhatIf = session.client.get("/swarm/what-if", &query).await?;
     let verdict = |loss: &HostLoss| match needs_person(loss) {
         true => "the swarm needs you:",
         false if loss.effects.is_empty() => "nothing stops.",

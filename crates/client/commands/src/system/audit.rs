@@ -2,7 +2,7 @@
 
 use api_types::audit::{AuditList, AuditRecord};
 use clap::Args;
-use client::{BoxedFuture, Error};
+use client::BoxedFuture;
 use console::listing::{Format, Layout, Row, row};
 use console::session::Session;
 
@@ -50,13 +50,7 @@ pub fn audit<'a>(session: &'a mut Session, args: &'a AuditArgs) -> BoxedFuture<'
             ("scope", args.local.then_some("local")),
         ];
         let query = Vec::from_iter(query.into_iter().filter_map(|(key, it)| Some((key, it?))));
-        let list: AuditList = match session.client.get("/audit", &query).await {
-            Err(Error::Api { status: 404, .. }) => {
-                let text = "this daemon does not keep an audit log: upgrade it to this version of Starling";
-                return Err(Error::Failed(text.into()));
-            }
-            answer => answer?,
-        };
+        let list: AuditList = session.client.get("/audit", &query).await?;
         if list.scope == "local" && !args.local {
             let note = "This host is not a running manager, so only its own records are shown.";
             session.console.line_err(note);

@@ -69,11 +69,7 @@ impl<'a> Pending<'a> {
             expiry: flags.expiry.unwrap_or_default(),
             host: flags.address.clone().unwrap_or_default(),
         };
-        // An older daemon lists none. The context then learns them after the upgrade.
-        let quorum: Quorum = match session.client.get("/_ping", &[("managers", "1")]).await {
-            Err(Error::Answer { .. }) => Quorum::default(),
-            answer => answer?,
-        };
+        let quorum: Quorum = session.client.get("/_ping", &[("managers", "1")]).await?;
         Ok(Pending {
             managers: Managers {
                 cluster: quorum.cluster_id,

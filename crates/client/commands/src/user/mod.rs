@@ -157,9 +157,6 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
     Box::pin(async move {
         match command {
             UserCommand::Create(args) => {
-                if !args.host.is_empty() {
-                    crate::route::require(session, "--host").await?;
-                }
                 let confirmed = stacks::review(
                     session,
                     &args.name,
@@ -186,11 +183,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
                     .client
                     .post_json("/users/create", &query, Some(&request))
                     .await?;
-                pending.finish(session, &args.name, &issued)?;
-                if args.build {
-                    ensure_builds(session, &args.name).await?;
-                }
-                Ok(())
+                pending.finish(session, &args.name, &issued)
             }
             UserCommand::Renew { name, certificate } => {
                 let pending = Pending::prepare(session, certificate).await?;
@@ -230,20 +223,6 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
     })
 }
 
-/// An older daemon ignores the right.
-async fn ensure_builds(session: &Session, name: &str) -> Result<()> {
-    let user: User = session
-        .client
-        .get(&object("/users", name, "")?, &[])
-        .await?;
-    match user.spec.build {
-        true => Ok(()),
-        false => Err(Error::Failed(format!(
-            "{name} may not build yet: upgrade the managers to 0.5.0, and run 'user update --build {name}'"
-        ))),
-    }
-}
-
 fn user_row(user: &User) -> Row {
     let mut expires = notation::time::format(user.expires_at.unix_seconds(), 0);
     if user.expires_at.unix_seconds() < api_types::Timestamp::now().unix_seconds() {
@@ -279,9 +258,6 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
         return Err(Error::usage(
             "nothing to change: give at least one flag, see 'starling user update --help'",
         ));
-    }
-    if !args.host_add.is_empty() {
-        crate::route::require(session, "--host-add").await?;
     }
     let user: User = session
         .client
@@ -332,8 +308,5 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
     let mut query = vec![("version", version.as_str())];
     query.extend(confirmed.as_deref().map(|it| ("confirm", it)));
     session.client.post(&path, &query, Some(&spec)).await?;
-    if args.build == Some(true) {
-        ensure_builds(session, &args.name).await?;
-    }
     session.console.line(&args.name)
 }

@@ -5,7 +5,7 @@ use client::{Error, Result};
 use console::session::Session;
 use std::io::IsTerminal;
 
-/// The stacks with these names or patterns; `None` from a daemon that knows no disposable stacks.
+/// The stacks with these names or patterns; `None` from Docker's daemon, or if the user may not list them.
 ///
 /// # Errors
 /// When the daemon cannot answer.
@@ -15,7 +15,6 @@ pub async fn summaries(session: &Session, names: &[String]) -> Result<Option<Vec
         .get("/stacks", &[("names", &names.join(","))])
         .await
     {
-        // An older daemon forbids the routes that it does not know to all but admins.
         Err(Error::Api {
             status: 403 | 404, ..
         }) => Ok(None),
@@ -38,7 +37,7 @@ pub(super) async fn review(
         let found = summaries(session, granted).await?;
         if is_marked && found.is_none() {
             return Err(Error::Failed(
-                "--disposable needs an admin's rights, and Starling 0.6.0 or later on all nodes: upgrade them first".into(),
+                "--disposable needs Starling's daemon, and an admin's rights".into(),
             ));
         }
         let existing = found.into_iter().flatten().filter(|it| it.services > 0);

@@ -96,7 +96,6 @@ pub(crate) async fn export(session: &mut Session, args: &ExportArgs) -> Result<(
     let subtree = (!from.is_empty() || !into.is_empty()).then(|| Subtree::new(from, into));
     let saved = crate::image::save_subtree(session, &path, &query, output, subtree).await;
     saved.map_err(|error| match error {
-        Error::Api { status: 501, .. } => too_old("export"),
         Error::Transport(_) => Error::Failed(format!(
             "the export of volume {name} is incomplete: {error}; the log of the daemon on the volume's host may have the reason"
         )),
@@ -106,9 +105,9 @@ pub(crate) async fn export(session: &mut Session, args: &ExportArgs) -> Result<(
 
 pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<()> {
     let name = &args.volume.name;
-    let (path, verb) = match args.path {
-        Some(_) => (object("/volumes", name, "/directory")?, "import --path"),
-        None => (object("/volumes", name, "/import")?, "import"),
+    let path = match args.path {
+        Some(_) => object("/volumes", name, "/directory")?,
+        None => object("/volumes", name, "/import")?,
     };
     let labels = Vec::from_iter(
         args.label
@@ -119,19 +118,7 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
     query.extend(labels.iter().map(|label| ("label", label.as_str())));
     query.extend(args.path.as_deref().map(|it| ("path", it)));
     let archive = open(args).await?;
-    let sent = session.client.upload(&path, &query, archive).await;
-    let mut response = sent.map_err(|error| match &error {
-        Error::Api { status: 501, .. } => too_old(verb),
-        // An older daemon looks the volume up before it finds that it lacks the route.
-        Error::Api {
-            status: 404,
-            message,
-            ..
-        } if notation::reason::released::is_missing_volume(message) && args.path.is_none() => {
-            too_old(verb)
-        }
-        _ => error,
-    })?;
+    let mut response = session.client.upload(&path, &query, archive).await?;
     let mut json = Vec::new();
     while let Some(bytes) = response.next().await? {
         json.extend_from_slice(&bytes);
@@ -188,11 +175,5 @@ async fn open(args: &ImportArgs) -> Result<Box<dyn AsyncRead + Send + Unpin>> {
     let what = format!("cannot open {}", path.display());
     Ok(Box::new(
         opened.map_err(|source| Error::File { what, source })?,
-    ))
-}
-
-fn too_old(verb: &str) -> Error {
-    Error::Failed(format!(
-        "the daemon runs a version that has no 'volume {verb}': upgrade it first"
     ))
 }

@@ -109,10 +109,8 @@ pub(super) fn retired(ours: &StarlingVolumeList) -> Option<String> {
 pub(super) async fn warn_of_unclaimed(session: &mut Session) {
     let list: ProblemList = match session.client.get("/swarm/problems", &[]).await {
         Ok(list) => list,
-        // An older manager has no list, and the table is right without it.
-        Err(Error::Api {
-            status: 404 | 501, ..
-        }) => return,
+        // Docker's daemon has no list, and the table is right without it.
+        Err(error) if error.is_not_found() => return,
         Err(error) => {
             return session.console.line_err(format!(
                 "WARNING: cannot tell whether a volume is split or lacks its protection: {error}"
@@ -225,7 +223,7 @@ pub(crate) fn table(
             copy,
             claim: Some(claim),
         });
-        // Nodes of 0.3.0 report no copies. A lost host's copy is listed under the volume's name, which it still has.
+        // A node may not have reported its copies yet. A lost host's copy is listed under the volume's name, which it still has.
         for old in &claim.retired {
             let is_named = |name: &String| {
                 *name == old.volume || (*name == claim.volume && old.host != claim.host)

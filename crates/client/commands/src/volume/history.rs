@@ -38,8 +38,7 @@ pub struct HistoryArgs {
 }
 
 pub(super) async fn list(session: &mut Session, args: &HistoryArgs) -> Result<()> {
-    let mut all: Vec<Relocation> =
-        crate::get_since_0_7(session, "/swarm/relocations", &[], "'volume history'").await?;
+    let mut all: Vec<Relocation> = session.client.get("/swarm/relocations", &[]).await?;
     all.retain(|it| args.names.is_empty() || args.names.contains(&it.volume));
     let rows = all.into_iter().map(|it| {
         let at = api_types::Timestamp::from_unix_nanos(

@@ -96,7 +96,7 @@ pub enum VolumeCommand {
     History(history::HistoryArgs),
     /// Make a standby, an old copy or a backup the volume's data; the present data is kept
     #[command(
-        after_help = "Run this on a manager, or on a host without a swarm. It says what will be lost,\nstops and starts the volume's services if it must, and waits until they run.\nThe replaced data stays as an old copy, so you can go back.\n\nExamples:\n  starling volume use --dry-run data backup:4f2a91c3\n  starling volume use --force data w2:standby"
+        after_help = "Run this on a manager, or on a host without a swarm. It says what will be lost,\nstops and starts the volume's services if it must, and waits until they run.\nThe replaced data stays as an old copy, so you can go back.\n\nExamples:\n  starling volume use --dry-run data backup:4f2a91c3\n  starling volume use --force data w2:standby\n  starling volume use --failover --force data w2:standby"
     )]
     Use(copies::UseArgs),
     /// Move a claimed volume and its tasks to another node
@@ -104,12 +104,6 @@ pub enum VolumeCommand {
         after_help = "Run this on a manager. The tasks run during the first copy, and stop for the\nlast one. If the move fails, they restart where they were.\n\nExamples:\n  starling volume move data w2\n  starling volume move --cancel data"
     )]
     Move(MoveArgs),
-    /// Let a standby take over a claimed volume; unless it is in step, the writes since that copy are lost
-    #[command(
-        hide = true,
-        after_help = "This is an older command: 'starling volume use VOLUME HOST:standby' also says what is lost."
-    )]
-    Failover(standbys::FailoverArgs),
     /// Claim a volume for its data on a node
     #[command(
         after_help = "Run this on a manager, for data that 'volume copies' does not list, such as that of\nreplicas which each had their own. Other hosts keep theirs. For a copy in that list,\nrun 'volume use', which also says what is lost.\n\nExample:\n  starling volume claim data w1"
@@ -251,7 +245,6 @@ pub fn run<'a>(session: &'a mut Session, command: &'a VolumeCommand) -> BoxedFut
             VolumeCommand::Copies(args) => copies::list(session, args).await,
             VolumeCommand::Use(args) => copies::use_copy(session, args).await,
             VolumeCommand::Move(args) => moves::run(session, args).await,
-            VolumeCommand::Failover(args) => standbys::fail_over(session, args).await,
             VolumeCommand::Claim(args) => claim::claim(session, args).await,
             VolumeCommand::Release(args) => claim::release(session, args).await,
         }

@@ -1,10 +1,9 @@
-//! `volume failover`, and the standbys in `volume ls`.
+//! The failover of `volume use`, and the standbys in `volume ls`.
 
 use super::moves::claims;
 use api_types::IdResponse;
 use api_types::standby::{StandbyMember, VolumeFailover};
 use api_types::starling::VolumeClaim;
-use clap::Args;
 use client::{Error, Result};
 use console::progress_lines::ProgressLines;
 use console::session::{Session, object};
@@ -18,26 +17,16 @@ const AGE_STEP: i64 = 1_000_000_000;
 /// The most volumes that one note names. A swarm may have thousands.
 const MAX_NAMES: usize = 10;
 
-/// Flags of `volume failover`.
-#[derive(Debug, Clone, Default, Args)]
-pub struct FailoverArgs {
-    /// Name of a claimed volume
-    #[arg(value_name = "VOLUME")]
-    pub name: String,
-    /// Name or ID of a standby's node (default: the reachable one with the youngest copy)
-    #[arg(value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-    pub node: Option<String>,
-    /// Confirm that the volume's host has stopped or cannot serve it; if it still runs without a lease, both hosts accept writes
-    #[arg(short, long)]
-    pub force: bool,
-}
-
-pub(super) async fn fail_over(session: &mut Session, args: &FailoverArgs) -> Result<()> {
-    let volume = &args.name;
+pub(super) async fn fail_over(
+    session: &mut Session,
+    volume: &str,
+    node: &str,
+    force: bool,
+) -> Result<()> {
     let failed = |why: &str| Error::Failed(format!("cannot fail over {volume}: {why}"));
     let path = object("/swarm/claims", volume, "/failover")?;
-    let mut query = Vec::from_iter(args.node.as_deref().map(|node| ("node", node)));
-    query.extend(args.force.then_some(("force", "1")));
+    let mut query = vec![("node", node)];
+    query.extend(force.then_some(("force", "1")));
     let begun: IdResponse = match session.client.post_json(&path, &query, None::<&()>).await {
         Err(Error::Api {
             code: Some(Code::FailedPrecondition),

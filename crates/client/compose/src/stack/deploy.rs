@@ -111,7 +111,7 @@ fn update(config: UpdateConfig) -> api::UpdateConfig {
     }
 }
 
-/// The number of canaries, from `update_config`. It is omitted unless it is used, because older daemons do not know it.
+/// The number of canaries, from `update_config`. It is omitted unless it is used.
 pub(super) fn canary(
     deploy: &Deploy,
     spec: &ServiceSpec,

@@ -208,12 +208,7 @@ impl ProjectContext {
             }
             let about = format!("services.{name}.labels");
             match commands::volume::backup::check_labels(&self.client, &labels).await {
-                Ok(true) => {}
-                Ok(false) => {
-                    return Err(Error::Failed(format!(
-                        "{about}: this daemon makes no backups"
-                    )));
-                }
+                Ok(()) => {}
                 Err(Error::Api { message, .. }) => {
                     return Err(Error::Failed(format!("{about}: {message}")));
                 }

@@ -1,8 +1,7 @@
 //! `stack deploy`. Everything is read and dry-run before the first write, and only differences are written.
 
 use api_types::network::CreateResponse;
-use api_types::routing::{UNHEALTHY_LABEL, route_name};
-use api_types::service::{Service, ServiceSpec};
+use api_types::service::Service;
 use compose::stack::{self, Stack};
 use compose::{Project, Warning};
 
@@ -57,9 +56,6 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
     project::warn(session, &remarks);
     // A mistake in the files is reported even without a daemon.
     is_protected?;
-    if let Some(label) = stack.services.iter().find_map(routing_label) {
-        commands::route::require(session, &format!("the label {label}")).await?;
-    }
     let (taken, mut source) = match &args.images_from {
         Some(from) => taken::find(session, from, &mut stack, &built).await?,
         None => (
@@ -201,13 +197,7 @@ async fn prepare(
         &built,
     )
     .await?;
-    if !options.https.is_empty() {
-        commands::route::require(session, "--https").await?;
-    }
     let translates = options.traefik_routes == Some(true);
-    if translates {
-        commands::route::require(session, "--traefik-routes").await?;
-    }
     let stack = &own;
     let mut survey = survey::survey(session, args, stack, deployed, built).await?;
     let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
@@ -306,11 +296,7 @@ async fn prepare(
 async fn last_revision(session: &Session, args: &DeployArgs) -> Result<Option<u64>> {
     let stack = &args.stack;
     let history = match args.atomic {
-        true => Some(
-            history::read(session, stack, history::RECENT)
-                .await
-                .map_err(history::needed_by("--atomic"))?,
-        ),
+        true => Some(history::read(session, stack, history::RECENT).await?),
         false => history::find(session, stack, history::RECENT).await?,
     };
     let Some(last) = history.map(|mut it| it.revisions.pop().unwrap_or_default()) else {
@@ -328,16 +314,6 @@ async fn last_revision(session: &Session, args: &DeployArgs) -> Result<Option<u6
         ))),
         None => Ok(Some(last.number)),
     }
-}
-
-/// A label of the service that a daemon without routes would store and ignore.
-fn routing_label(spec: &ServiceSpec) -> Option<&String> {
-    let containers = spec.task_template.container_spec.iter();
-    let mut keys = spec
-        .labels
-        .keys()
-        .chain(containers.flat_map(|it| it.labels.keys()));
-    keys.find(|key| route_name(key).is_some() || *key == UNHEALTHY_LABEL)
 }
 
 /// Fails if the file has not corrected a service that starts no task.

@@ -84,7 +84,7 @@ pub(super) async fn forget(session: &Session, stack: &str) -> Result<()> {
 
 fn if_supported<T>(answer: Result<T>) -> Result<Option<T>> {
     match answer {
-        // An older daemon forbids the routes that it does not know to all but admins.
+        // Docker's daemon has no history, and a role may not read it.
         Err(Error::Api {
             status: 403 | 404 | 501,
             ..
@@ -93,23 +93,9 @@ fn if_supported<T>(answer: Result<T>) -> Result<Option<T>> {
     }
 }
 
-/// Returns a `map_err` callback for [`read`] that explains what an older swarm lacks.
-pub(super) fn needed_by(what: &str) -> impl FnOnce(Error) -> Error {
-    move |err| match err {
-        Error::Api {
-            status: 404 | 501, ..
-        } => Error::Failed(format!(
-            "{what} needs Starling 0.4 or later on all managers: upgrade them first"
-        )),
-        other => other,
-    }
-}
-
 pub(super) async fn show(session: &mut Session, args: &HistoryArgs) -> Result<()> {
     let stack = &args.stack;
-    let history = read(session, stack, &[])
-        .await
-        .map_err(needed_by("'stack history'"))?;
+    let history = read(session, stack, &[]).await?;
     let is_shown = |it: &&StackRevision| args.revision.is_none_or(|number| it.number == number);
     let shown = Vec::from_iter(history.revisions.iter().filter(is_shown));
     if shown.is_empty() {

@@ -101,7 +101,7 @@ pub(super) async fn logs(
     service::logs_of_all(session, services, watch, flags.clone()).await
 }
 
-/// The failure of the last deploy, if that was returned and names a task. Older daemons have no history.
+/// The failure of the last deploy, if that was returned and names a task. Docker's daemon has no history.
 async fn last_failure(session: &Session, stack: &str) -> Option<StackFailure> {
     let revisions = history::read(session, stack, history::RECENT)
         .await

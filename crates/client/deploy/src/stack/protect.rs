@@ -194,19 +194,7 @@ pub(super) async fn swarm(
     volumes: &str,
 ) -> Result<StackProtection> {
     let path = history::path(stack, "/protection")?;
-    let mut swarm: StackProtection = match session.client.get(&path, &[("volumes", volumes)]).await
-    {
-        // An older daemon forbids the routes that it does not know to all but admins.
-        Err(Error::Api {
-            status: 403 | 404, ..
-        }) => {
-            return Err(Error::Failed(
-                "--protect needs a manager of Starling 0.6.0 or later, and the right to deploy"
-                    .into(),
-            ));
-        }
-        answer => answer?,
-    };
+    let mut swarm: StackProtection = session.client.get(&path, &[("volumes", volumes)]).await?;
     // The record has ended with the protection.
     let is_protected = |it: &Service| it.spec.labels.contains_key(protect::PROTECTED);
     swarm.record.take_if(|_| !deployed.iter().any(is_protected));

@@ -122,17 +122,7 @@ pub(super) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()>
     };
     session.console.line_err(at.line());
     let services: Vec<Service> = super::parts(session, "/services", stack).await?;
-    let history = match session
-        .client
-        .get(&history::path(stack, "/history")?, &[])
-        .await
-    {
-        // The managers are older than the history of stacks.
-        Err(Error::Api {
-            status: 404 | 501, ..
-        }) => StackHistory::default(),
-        history => history?,
-    };
+    let history = history::read(session, stack, &[]).await?;
     let (claims, prefix, then) = (
         create::claims(session).await?,
         format!("{stack}_"),
@@ -260,18 +250,9 @@ async fn send_copy(
         history::path(stack, "/copy")?,
         is_dry_run.then_some(DRY_RUN),
     );
-    match session
-        .client
+    (session.client)
         .post_json(&path, query.as_slice(), Some(copy))
         .await
-    {
-        Err(Error::Api {
-            status: 404 | 501, ..
-        }) if is_dry_run => Err(Error::Failed(
-            "--start needs a manager of Starling 0.7.0 or later".into(),
-        )),
-        answer => answer,
-    }
 }
 
 async fn start_copy(session: &mut Session, stack: &str, mut copy: StackCopyRequest) -> Result<()> {

@@ -2,7 +2,6 @@
 
 use api_types::network::{CreateRequest, Network};
 use api_types::service::Service;
-use api_types::system::VersionInfo;
 use api_types::user::Caller;
 use compose::stack::{Found, Stack, is_predefined};
 
@@ -10,7 +9,7 @@ use super::builds::Builds;
 use super::secrets_and_configs::SecretsAndConfigs;
 use super::{DeployArgs, images, parts, rebuilt};
 use crate::project::{self, invalid};
-use client::{Error, Result};
+use client::Result;
 use commands::service::{list, progress, spec};
 use console::session::Session;
 use std::time::Duration;
@@ -28,14 +27,7 @@ pub(super) struct Survey {
 
 /// The stack's services.
 pub(super) async fn deployed(session: &Session, args: &DeployArgs) -> Result<Vec<Service>> {
-    // Other daemons would execute a dry run for real.
-    let daemon: VersionInfo = session.client.get("/version", &[]).await?;
-    if daemon.platform.name != console::program::OUR_PLATFORM || daemon.version.starts_with("0.1.")
-    {
-        return Err(Error::usage(
-            "`stack deploy` needs a daemon of Starling 0.2 or later: use Docker's client with this one",
-        ));
-    }
+    session.client.require_starling("'stack deploy'").await?;
     services(session, &args.stack, args.dry_run).await
 }
 
@@ -101,7 +93,7 @@ pub(super) async fn stalled(session: &Session, service: &Service) -> Result<Opti
         return Ok(Some("it is frozen since the restore"));
     }
     if service.spec.schedule().is_some() {
-        // The next run retries a failed one. A daemon of 0.3.0 shows a freeze only by the lack of a next run.
+        // The next run retries a failed one.
         let status = service
             .starling
             .as_ref()

@@ -45,8 +45,7 @@ pub struct SwitchArgs {
 
 impl SwitchArgs {
     async fn last_revision(&self, session: &Session) -> Result<StackRevision> {
-        let read = history::read(session, &self.stack, history::RECENT).await;
-        let mut history = read.map_err(history::needed_by("this command"))?;
+        let mut history = history::read(session, &self.stack, history::RECENT).await?;
         Ok(history.revisions.pop().unwrap_or_default())
     }
 
@@ -79,7 +78,6 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
     if args.dry_run || back.code_only || !back.yes {
         let trial = [&query[..], &[DRY_RUN]].concat();
         answer = args.send(session, "/rollback", &last, &trial).await?;
-        back.ensure_understood(answer.code_only)?;
     }
     let tried = history::switches(&answer.services);
     if !args.dry_run {

@@ -166,7 +166,7 @@ pub(super) fn ensure_pinned(survey: &Survey, outcomes: &Outcomes) -> Result<()> 
         };
         if taken.id.is_some() && next != taken.id.as_deref() {
             return Err(Error::Failed(format!(
-                "service {name} cannot be pinned to that image: remove its label starling.image.share, or upgrade all managers to 0.5.0"
+                "service {name} cannot be pinned to that image: remove its label starling.image.share"
             )));
         }
     }

@@ -315,7 +315,7 @@ pub(super) fn show_worse(
             "the loss of a host would do more harm after this deploy"
         }
         None => {
-            "the loss of a host was not predicted, which needs managers of 0.5.0, and a swarm and a stack within their limits"
+            "the loss of a host was not predicted, which needs a swarm and a stack within their limits"
         }
     };
     match args.strict {

@@ -19,7 +19,7 @@ fn a_value_decides_whatever_the_message_says() {
     assert_eq!(ImageNote::reason_of("as before", Some(&sent)), kept);
     let old = "the service keeps its image, because";
     assert_eq!(ImageNote::reason_of(old, Some(&sent)), None);
-    assert_eq!(ImageNote::reason_of(old, None), kept);
+    assert_eq!(ImageNote::reason_of(old, None), None);
 
     let task = br#"{"Err":"nothing fits","Reason":"no-suitable-node"}"#;
     let task: TaskStatus = from_json(task).unwrap();

@@ -1,15 +1,16 @@
-//! The one reader of messages, for what arrives without a value: from Docker, from a node or daemon up to 0.3.0, or from
-//! a record whose released format has only a text. The texts are those of the releases, so they never change with today's wording.
+//! The one reader of messages, for what arrives without a value: from Docker, from a manager's call that has only a status,
+//! or from a record whose released format has only a text. The texts are those of the releases, so they never change with
+//! today's wording.
 
 mod programs;
 
 pub use programs::*;
 
-use super::{Code, Field, ImageReason, Reason};
+use super::{Code, Field, Reason};
 
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
 
-/// The reason in the message of an update status.
+/// The reason in the message of an update status that was stored without one.
 pub fn update_reason(message: &str) -> Option<Reason> {
     if !message.starts_with("waits for ") {
         None
@@ -25,16 +26,6 @@ pub fn task_reason(error: &str) -> Option<Reason> {
     error
         .starts_with("no suitable node")
         .then_some(Reason::NoSuitableNode)
-}
-
-/// The reason in a note or warning about a service.
-pub fn image_reason(note: &str) -> Option<ImageReason> {
-    if note.starts_with("the service keeps its image") {
-        Some(ImageReason::Kept)
-    } else {
-        note.contains("starling.image.share")
-            .then_some(ImageReason::Pinned)
-    }
 }
 
 /// Whether the stored error of a move was reported by `host`.
@@ -66,7 +57,7 @@ pub fn stopped_by_supervisor(error: &str) -> bool {
 }
 
 /// The code of an invalid argument, if it has one of its own.
-pub fn invalid_code(message: &str) -> Option<Code> {
+fn invalid_code(message: &str) -> Option<Code> {
     let lacks_address = message.contains("could not choose an IP address to advertise")
         || message.contains("could not find the system's IP address");
     // Docker's error names the flag, so there is nothing to add to it.
@@ -114,21 +105,6 @@ const FIELDS: &[(&str, &str, Field)] = &[
     ("ContainerSpec: Retries in HealthConfig", "", Field::TaskHealthRetries),
     ("EndpointSpec", "dnsrr mode", Field::EndpointMode),
     ("EndpointSpec", "", Field::Ports),
-    ("HostIP of IPv6", "", Field::HostIp),
-    ("MaxConcurrent and TotalCompletions", "", Field::Job),
-    ("MaxConcurrent", "at least", Field::MaxConcurrent),
-    ("MountType", "", Field::MountType),
-    ("Starling.AutoRebalance", "", Field::AutoRebalance),
-    ("Starling.DependsOn", "", Field::DependsOn),
-    ("Starling.Devices", "", Field::Devices),
-    ("Starling.ProgressDeadline", "", Field::ProgressDeadline),
-    ("Starling.Schedule.Cron", "", Field::Cron),
-    ("Starling.Schedule.TimeZone", "", Field::TimeZone),
-    ("Starling.Schedule.Timeout", "", Field::ScheduleTimeout),
-    ("Starling.Schedule.Window", "", Field::ScheduleWindow),
-    ("Starling.Schedule ", "", Field::Schedule),
-    ("Starling.SecretEnv", "", Field::SecretEnv),
-    ("Starling.UpdateCanary", "", Field::UpdateCanary),
     ("TaskTemplate.ContainerSpec.StopGracePeriod", "", Field::StopGracePeriod),
     ("TaskTemplate.LogDriver", "over TLS", Field::LogOptions),
     ("TaskTemplate.LogDriver", "", Field::LogDriver),
@@ -139,7 +115,7 @@ const FIELDS: &[(&str, &str, Field)] = &[
     ("DataPathPort", "", Field::DataPathPort),
 ];
 
-/// The field that a daemon's error is about.
+/// The field that an error is about, if the daemon names none.
 pub fn field(message: &str) -> Option<Field> {
     let mut rows = FIELDS.iter();
     let row = rows.find(|(one, other, _)| message.contains(one) && message.contains(other));
@@ -184,17 +160,12 @@ pub fn is_unclosed_quote(error: &str) -> bool {
     error.ends_with("-quote")
 }
 
-/// Whether the volume of a request does not exist.
-pub fn is_missing_volume(message: &str) -> bool {
-    message.ends_with("no such volume")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_statuses_of_0_3_0_are_read() {
+    fn stored_statuses_are_read() {
         let waits = "waits for db to be healthy";
         assert_eq!(update_reason(waits), Some(Reason::Dependency));
         let stopped = format!("{waits}: it is stopped");
@@ -208,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn only_refusals_of_0_3_0_count_as_without_effect() {
+    fn only_refusals_count_as_without_effect() {
         let forgotten = "The leader's answer was lost, and too many writes have followed to tell whether the request was applied. Look before you try again.";
         let sent = format!("{NO_LEADER} The request had reached a manager before");
         for (text, code) in [
@@ -227,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_errors_of_0_3_0_are_read() {
+    fn dockers_errors_are_read() {
         assert_eq!(code(404, "page not found"), Some(Code::NoSuchRoute));
         assert_eq!(code(404, "No such image: a:1"), Some(Code::NoSuchImage));
         assert_eq!(code(404, "network a not found"), None);

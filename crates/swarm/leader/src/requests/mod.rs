@@ -428,7 +428,7 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
             spec,
         } => secrets_and_configs::update(context, id, kind, version, &spec),
         Write::RemoveSecretOrConfig { id, kind } => secrets_and_configs::remove(context, id, kind),
-        Write::Backup(change) => volume_backups::write_of_swarm(context, change),
+        Write::Backup(change) => Ok((vec![Change::Backup(change)], Written::Done)),
         Write::CreateNetwork(spec) => networks::create(context, spec),
         Write::RemoveNetwork(id) => networks::remove(context, id),
         Write::UpdateNode { id, version, spec } => nodes::update(context, id, version, spec),

@@ -21,23 +21,6 @@ pub(super) fn restart_for_sync(old: &ServiceSpec, spec: &mut Arc<ServiceSpec>) {
     }
 }
 
-/// A change to the backups of the swarm itself.
-pub(super) fn write_of_swarm(context: &RequestContext<'_>, change: BackupChange) -> Planned {
-    if let BackupChange::SetUp(_) = &change {
-        let schedule = context
-            .view
-            .cluster()
-            .and_then(|it| it.backups.schedule.as_ref());
-        // A paused schedule belongs to the swarm that this one is a clone of, and may be replaced.
-        if schedule.is_some_and(|it| !it.uses_destination() && !it.paused) {
-            return precondition(
-                "the swarm's state has a schedule with keys of age: remove it with 'starling swarm backup schedule rm', or keep it and use 'starling volume backup target set'",
-            );
-        }
-    }
-    Ok((vec![Change::Backup(change)], Written::Done))
-}
-
 /// Whether the change makes a scheduled backup of the swarm's state due now. A restore takes the destination and its
 /// credentials from that backup, so it must have the new ones.
 fn outdates_backups(view: &Store, change: &VolumeBackupChange) -> bool {

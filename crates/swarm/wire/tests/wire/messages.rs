@@ -654,9 +654,4 @@ fn an_invalid_argument_keeps_its_code_and_field() {
     for error in [&cron, &changed] {
         assert_eq!(&ControlError::try_from(Error::from(error)).unwrap(), error);
     }
-    let of_0_3_0 = Error {
-        code: String::new(),
-        ..Error::from(&changed)
-    };
-    assert_eq!(ControlError::try_from(of_0_3_0).unwrap(), changed);
 }

@@ -59,6 +59,19 @@ pub(crate) fn start(
     name: &str,
     handler: impl FnMut(&Request) -> MockResponse + Send + 'static,
 ) -> Daemon {
+    start_as(
+        concat!("Starling/", env!("CARGO_PKG_VERSION"), " (linux)"),
+        name,
+        handler,
+    )
+}
+
+/// Like [`start`], for a daemon whose pings have this header `Server`.
+pub(crate) fn start_as(
+    server: &'static str,
+    name: &str,
+    handler: impl FnMut(&Request) -> MockResponse + Send + 'static,
+) -> Daemon {
     let directory =
         std::env::temp_dir().join(format!("starling-cli-{name}-{}", std::process::id()));
     let _ = std::fs::remove_dir_all(&directory);
@@ -72,7 +85,7 @@ pub(crate) fn start(
     std::thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
             let (requests, handler) = (shared.clone(), handler.clone());
-            std::thread::spawn(move || serve(stream, &requests, &*handler));
+            std::thread::spawn(move || serve(stream, server, &requests, &*handler));
         }
     });
     Daemon {
@@ -125,6 +138,7 @@ impl Daemon {
 
 fn serve<F: FnMut(&Request) -> MockResponse>(
     stream: UnixStream,
+    server: &str,
     requests: &Mutex<Vec<Request>>,
     handler: &Mutex<F>,
 ) {
@@ -134,7 +148,10 @@ fn serve<F: FnMut(&Request) -> MockResponse>(
         let response = if request.path == "/_ping" {
             MockResponse {
                 status: 200,
-                headers: vec![("Api-Version", "1.50".to_owned())],
+                headers: vec![
+                    ("Api-Version", "1.50".to_owned()),
+                    ("Server", server.to_owned()),
+                ],
                 body: Vec::new(),
                 hang_up: false,
             }

@@ -21,7 +21,7 @@ pub(super) struct Fake {
     objects: Vec<Object>,
     created: usize,
     failure: Option<(&'static str, u16)>,
-    /// The history of every stack. Without one, the daemon has no `/stacks`, like that of 0.3.0.
+    /// The history of every stack. Without one, the daemon has no `/stacks`.
     pub(super) history: Option<Value>,
     /// Replaces the history at the next write to `/stacks`.
     pub(super) next_history: Option<Value>,
@@ -107,7 +107,6 @@ impl Fake {
         if request.method == "GET" {
             self.check(&format!("GET {path}"))?;
             return Ok(match (kind, target) {
-                ("version", _) => json!({"Version": "0.4.0", "Platform": {"Name": "Starling"}}),
                 ("info", _) => json!({"Swarm": self.swarm.clone().unwrap_or(json!({}))}),
                 ("images", _) => json!({"Id": format!("sha256:{target}")}),
                 (_, "" | "json") => self.list(kind, parameter("filters=").unwrap_or("{}")),

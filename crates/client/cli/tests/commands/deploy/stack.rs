@@ -211,9 +211,6 @@ fn atomic_is_refused_before_any_change_where_a_plain_deploy_needs_no_history() {
         assert_eq!(shop.deploy("shop", 0, "").len(), 5);
     }
     let shop = prepared();
-    for verb in ["history", "rollback", "promote"] {
-        shop.run(&format!("stack {verb} shop"), 1, "Starling 0.4");
-    }
     let open = json!({"Number": 1, "Atomic": true, "Outcome": "running"});
     shop.fake().history = Some(json!({"Revisions": [open]}));
     assert_eq!(shop.deploy("shop", 1, "is still running"), NOTHING);

@@ -7,18 +7,15 @@
 use api_types::service::Service;
 use api_types::starling::DryRunPlan;
 use api_types::swarm::Node;
-use api_types::system::VersionInfo;
 use client::{DRY_RUN, Error, Result};
-use console::program::OUR_PLATFORM;
 use console::session::Session;
 
 use super::super::update;
 
 /// Explains why no node will get a task, or returns `None` if tasks are expected.
 pub(super) async fn reason(session: &Session, service: &Service) -> Result<Option<String>> {
-    // Docker's daemon has no dry run, and would treat the request as a real update.
-    let version: VersionInfo = session.client.get("/version", &[]).await?;
-    if version.platform.name != OUR_PLATFORM {
+    // Docker's daemon has no dry run.
+    if !session.client.is_starling().await? {
         return Ok(None);
     }
     let answer = update::post(session, service, &[("registryAuthFrom", "spec"), DRY_RUN]).await;

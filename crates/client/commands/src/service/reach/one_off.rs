@@ -70,8 +70,7 @@ pub(super) async fn run(session: &mut Session, args: &OneOffArgs) -> Result<i32>
         volumes: args.volumes,
     };
     let path = object("/services", service, "/run")?;
-    let created = session.client.post_json(&path, &[], Some(&request)).await;
-    let job: OneOffCreated = created.map_err(crate::unless_0_5)?;
+    let job: OneOffCreated = session.client.post_json(&path, &[], Some(&request)).await?;
     if !job.left_out.is_empty() {
         session.console.line_err(format!(
             "Not mounted without --volumes: {}",

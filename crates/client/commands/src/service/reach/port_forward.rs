@@ -58,7 +58,7 @@ pub(super) async fn run(session: &mut Session, args: &PortForwardArgs) -> Result
                 Ok(()) => {}
                 // No later connection would get further.
                 Err(error @ Error::Api { status: 401 | 403, .. }) => return Err(error),
-                Err(error) => session.console.line_err(crate::unless_0_5(error).to_string()),
+                Err(error) => session.console.line_err(error.to_string()),
             },
         }
     }

@@ -16,11 +16,11 @@ const OMIT_IDENTITY: &str = "it is encrypted with a passphrase: omit --identity"
 /// The public keys that a backup is encrypted to.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct RecipientFlags {
-    /// Encrypt to this public key of age (age1...); can be repeated
-    #[arg(short, long, value_name = "KEY")]
+    /// Encrypt the file to this public key of age (age1...) instead; can be repeated
+    #[arg(short, long, value_name = "KEY", requires = "output")]
     pub recipient: Vec<String>,
-    /// Encrypt to the public keys in this file, one per line; can be repeated
-    #[arg(short = 'R', long, value_name = "FILE")]
+    /// Encrypt the file to the public keys in this file, one per line; can be repeated
+    #[arg(short = 'R', long, value_name = "FILE", requires = "output")]
     pub recipients_file: Vec<PathBuf>,
 }
 
@@ -88,16 +88,12 @@ pub(super) async fn passphrase_lock(session: &mut Session, file: Option<&Path>) 
     Lock::passphrase(first).map_err(|error| Error::usage(error.to_string()))
 }
 
-/// The public keys that a backup is encrypted to, after they were checked.
-pub(super) struct Recipients {
-    /// The keys as text.
-    pub(super) keys: Vec<String>,
-    pub(super) lock: Lock,
-}
-
 impl RecipientFlags {
-    /// Reads the recipients. They are checked in the client, so that a private key that is given by mistake is never sent.
-    pub(super) fn read(&self) -> Result<Recipients> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.recipient.is_empty() && self.recipients_file.is_empty()
+    }
+
+    pub(super) fn lock(&self) -> Result<Lock> {
         let given = self.recipient.iter().map(|it| it.trim().to_owned());
         let mut recipients: Vec<String> = given.collect();
         for file in &self.recipients_file {
@@ -106,11 +102,7 @@ impl RecipientFlags {
             Lock::recipients(&found).map_err(|why| unusable(file, why))?;
             recipients.extend(found);
         }
-        let lock = Lock::recipients(&recipients).map_err(|why| Error::usage(why.to_string()))?;
-        Ok(Recipients {
-            keys: recipients,
-            lock,
-        })
+        Lock::recipients(&recipients).map_err(|why| Error::usage(why.to_string()))
     }
 }
 

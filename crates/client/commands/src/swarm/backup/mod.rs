@@ -1,4 +1,4 @@
-//! `swarm backup` and `swarm restore`.
+//! Backups of the swarm's state: saving one to a file, verifying one, and `swarm restore`.
 
 mod credentials;
 mod fetch;
@@ -9,12 +9,11 @@ pub(crate) mod schedule;
 pub(super) mod volumes;
 
 use backup::{Archive, Header};
-use clap::{ArgGroup, Args, Subcommand};
+use clap::Args;
 use client::{Error, Result};
 use console::session::Session;
 use console::template::{Missing, Template, unescape};
 use keys::{OpenFlags, Opened, RecipientFlags};
-use notation::reason::Code;
 use serde::Serialize;
 use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
@@ -23,41 +22,19 @@ use std::path::{Path, PathBuf};
 const NOT_INSIDE: &str =
     "Volumes and images are not in the backup: 'volume backup' saves them separately.";
 
-pub(super) const HELP: &str = "\
-A backup has the swarm's services, networks, secrets, configs, nodes and CA. Volumes and images are not in it.
-These are older commands, which encrypt with age. 'starling backup set' protects the state and the volumes with one passphrase.
-
-Examples:
-  age-keygen -o key.txt
-  starling swarm backup --output swarm.age --recipient age1...
-  starling swarm backup inspect swarm.age --identity key.txt
-  starling swarm backup schedule set /mnt/backups --recipient age1...";
-
-/// Flags of `swarm backup`.
+/// Flags of `backup create`.
 #[derive(Debug, Clone, Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-#[command(group(
-    ArgGroup::new("encryption")
-        .args(["recipient", "recipients_file", "passphrase", "passphrase_file"])
-        .required(true)
-        .multiple(true)
-))]
-pub struct BackupArgs {
-    #[command(subcommand)]
-    command: Option<BackupCommand>,
-    /// The file to write; it replaces only an earlier backup
-    #[arg(short, long, value_name = "FILE", required = true)]
-    output: Option<PathBuf>,
+pub struct CreateArgs {
+    /// Write to this file instead of the destination; it replaces only an earlier backup
+    #[arg(short, long, value_name = "FILE")]
+    pub(crate) output: Option<PathBuf>,
+    /// Encrypt the file with the passphrase in this file, instead of asking for one
+    #[arg(long, value_name = "FILE", requires = "output", conflicts_with_all = ["recipient", "recipients_file"])]
+    passphrase_file: Option<PathBuf>,
     #[command(flatten)]
     recipients: RecipientFlags,
-    /// Encrypt with a passphrase, and ask for it
-    #[arg(long, conflicts_with_all = ["recipient", "recipients_file", "passphrase_file"])]
-    passphrase: bool,
-    /// Encrypt with the passphrase in this file
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["recipient", "recipients_file"])]
-    passphrase_file: Option<PathBuf>,
-    /// Save this manager's copy of the state, which needs no quorum but may lack the latest changes
-    #[arg(long)]
+    /// Write this manager's copy of the state to the file, which needs no quorum but may lack the latest changes
+    #[arg(long, requires = "output")]
     stale: bool,
 }
 
@@ -69,25 +46,6 @@ pub struct VerifyArgs {
     /// Format the output: 'json', or a Go TEMPLATE such as '{{.Index}}'
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
-}
-
-#[derive(Debug, Clone, Subcommand)]
-enum BackupCommand {
-    /// Verify a backup and display what it contains; needs no daemon
-    Inspect(Box<VerifyArgs>),
-    /// Manage the backups that the leader makes regularly
-    Schedule {
-        #[command(subcommand)]
-        command: schedule::ScheduleCommand,
-    },
-}
-
-pub(super) async fn run(session: &mut Session, args: &BackupArgs) -> Result<()> {
-    match &args.command {
-        None => interruptible(create(session, args)).await,
-        Some(BackupCommand::Schedule { command }) => schedule::run(session, command).await,
-        Some(BackupCommand::Inspect(args)) => verify(session, args).await,
-    }
 }
 
 pub(crate) async fn verify(session: &mut Session, args: &VerifyArgs) -> Result<()> {
@@ -121,20 +79,28 @@ fn may_replace(output: &Path) -> Result<()> {
     }
 }
 
-async fn create(session: &mut Session, args: &BackupArgs) -> Result<()> {
-    let output = args.output.as_deref().unwrap_or(Path::new(""));
+/// Saves the state to `output`, encrypted in this process.
+pub(crate) async fn save_to_file(
+    session: &mut Session,
+    args: &CreateArgs,
+    output: &Path,
+) -> Result<()> {
+    interruptible(save(session, args, output)).await
+}
+
+async fn save(session: &mut Session, args: &CreateArgs, output: &Path) -> Result<()> {
     // Renaming over a device or a pipe would replace it.
     if output == Path::new("-") || output.metadata().is_ok_and(|it| !it.is_file()) {
         return Err(Error::usage("--output must name a regular file"));
     }
     may_replace(output)?;
-    let lock = match args.passphrase || args.passphrase_file.is_some() {
+    let lock = match args.recipients.is_empty() {
         true => keys::passphrase_lock(session, args.passphrase_file.as_deref()).await?,
-        false => args.recipients.read()?.lock,
+        false => args.recipients.lock()?,
     };
     let query = [("stale", if args.stale { "true" } else { "false" })];
     let archive = session.client.post("/swarm/backup", &query, None::<&()>);
-    let archive = archive.await.map_err(unless_older)?;
+    let archive = archive.await?;
     let decoded = Archive::decode(&archive);
     let decoded = decoded.map_err(|why| Error::Failed(format!("cannot use the state: {why}")))?;
     let header = describe(&decoded.header);
@@ -152,19 +118,6 @@ async fn create(session: &mut Session, args: &BackupArgs) -> Result<()> {
     let output = output.display();
     let text = format!("{header}\nSaved to {output}. {NOT_INSIDE}");
     session.console.line(text)
-}
-
-/// Explains the answer of a daemon that lacks the route.
-fn unless_older(error: Error) -> Error {
-    match &error {
-        Error::Api {
-            code: Some(Code::NoSuchRoute),
-            ..
-        } => Error::Failed(
-            "this daemon does not know backups: they need starling 0.3.0 or later".into(),
-        ),
-        _ => error,
-    }
 }
 
 pub(super) fn describe(header: &Header) -> String {

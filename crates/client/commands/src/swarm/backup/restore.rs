@@ -1,9 +1,9 @@
 //! `swarm restore`.
 
 use super::keys::{OpenFlags, Opened};
-use super::{NOT_INSIDE, describe, unless_older, volumes};
+use super::{NOT_INSIDE, describe, volumes};
 use crate::swarm::{DEFAULT_LISTEN_ADDRESS, availability, listen_address, unless_interrupted};
-use api_types::backup::{RestoreStatus, Restored, SavedVolume};
+use api_types::backup::{RestoreStatus, Restored};
 use api_types::volume_backup::Target;
 use clap::Args;
 use client::{Client, Error, Result};
@@ -146,21 +146,6 @@ pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> 
     {
         session.console.line(line)?;
     }
-    let is_too_new = |volume: &SavedVolume| {
-        let times = volume.backed_up_at.zip(args.until());
-        volume.doubt.is_empty() && times.is_some_and(|(made, until)| made.unix_seconds() > until)
-    };
-    if with_data && restored.volumes.iter().any(is_too_new) {
-        let text =
-            "this daemon has ignored --at for the volumes: upgrade it, and repeat this command";
-        return Err(Error::Failed(text.into()));
-    }
-    if with_data && !restored.hosts_lost {
-        return Err(Error::Failed(
-            "this daemon has ignored the volumes and images: upgrade it, and repeat this command"
-                .into(),
-        ));
-    }
     volumes::show(session, &restored, args.clone)?;
     if with_data && !args.dry_run {
         volumes::restore(session, &restored).await?;
@@ -225,7 +210,7 @@ pub(in crate::swarm) async fn send(
     let query = query.filter_map(|(key, value)| Some((*key, value.as_deref()?)));
     let query: Vec<_> = query.collect();
     let sent = client.upload(PATH, &query, std::io::Cursor::new(archive));
-    let (mut answer, mut bytes) = (sent.await.map_err(unless_older)?, Vec::new());
+    let (mut answer, mut bytes) = (sent.await?, Vec::new());
     while let Some(chunk) = answer.next().await? {
         bytes.extend_from_slice(&chunk);
     }

@@ -1,99 +1,26 @@
-//! `swarm backup schedule`.
+//! The schedule by which the leader saves the swarm's state.
 
-use super::keys::RecipientFlags;
-use super::s3::S3Flags;
-use super::{NOT_INSIDE, print, unless_older};
+use super::NOT_INSIDE;
 use crate::swarm::unless_interrupted;
 use api_types::Timestamp;
-use api_types::backup::{Run, Schedule, ScheduleStatus};
-use clap::{Args, Subcommand};
+use api_types::backup::{Run, ScheduleStatus};
 use client::{Error, Result};
 use console::session::Session;
-use notation::units::{format_duration, parse_positive_duration};
+use notation::units::format_duration;
 use std::time::Duration;
 
 const PATH: &str = "/swarm/backup/schedule";
 /// How often the result of a run is asked for.
 const POLL: Duration = Duration::from_millis(200);
 
-const SET_HELP: &str = "\
-The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from --s3-credentials-file.
-
-Examples:
-  starling swarm backup schedule set /mnt/backups --recipient age1...
-  starling swarm backup schedule set s3://backups/swarm --recipient age1... \\
-      --s3-endpoint https://s3.example.com";
-
-#[derive(Debug, Clone, Subcommand)]
-pub(super) enum ScheduleCommand {
-    /// Set or replace the schedule, and make its first backup
-    #[command(after_help = SET_HELP)]
-    Set(Box<SetArgs>),
-    /// Display the schedule, its last result and its next run
-    #[command(visible_alias = "inspect")]
-    Show {
-        /// Format the output: 'json', or a Go TEMPLATE such as '{{.LastGood}}'
-        #[arg(long, value_name = "FORMAT")]
-        format: Option<String>,
-    },
-    /// Make a scheduled backup now; in a clone, this also starts the schedule
-    Run,
-    /// Remove the schedule; its backups stay
-    #[command(visible_alias = "remove")]
-    Rm,
+pub(crate) async fn remove(session: &Session) -> Result<()> {
+    session.client.delete(PATH, &[]).await.map(drop)
 }
 
-#[derive(Debug, Clone, Args)]
-pub(super) struct SetArgs {
-    /// An absolute directory that exists on every manager, or s3://BUCKET/FOLDER
-    #[arg(value_name = "DESTINATION")]
-    destination: String,
-    /// The time between two backups
-    #[arg(long, value_name = "DURATION", default_value = "12h", value_parser = parse_positive_duration)]
-    every: i64,
-    /// The number of backups to keep
-    #[arg(long, value_name = "N", default_value_t = 14)]
-    keep: u32,
-    #[command(flatten)]
-    recipients: RecipientFlags,
-    #[command(flatten)]
-    s3: S3Flags,
-}
-
-pub(super) async fn run(session: &mut Session, command: &ScheduleCommand) -> Result<()> {
-    match command {
-        ScheduleCommand::Set(args) => {
-            let schedule = Schedule {
-                every: args.every,
-                keep: args.keep,
-                recipients: args.recipients.read()?.keys,
-                destination: args.destination.clone(),
-                s3: args.s3.read()?,
-            };
-            let replaces_setup = status(session).await?.uses_target;
-            let set = session.client.post(PATH, &[], Some(&schedule)).await;
-            set.map_err(unless_older)?;
-            session.console.line("The schedule is set.")?;
-            if replaces_setup {
-                session.console.line_err(
-                    "WARNING: this replaces the schedule of 'starling backup set', so the state is no longer saved after each deploy.",
-                );
-            }
-            report_run(session, None).await
-        }
-        ScheduleCommand::Run => run_now(session).await,
-        ScheduleCommand::Show { format } => {
-            let status = status(session).await?;
-            print(session, format.as_deref(), &status, &describe(&status))
-        }
-        ScheduleCommand::Rm => {
-            let removed = session.client.delete(PATH, &[]).await;
-            removed.map_err(unless_older)?;
-            session
-                .console
-                .line("The schedule is removed. Its backups stay.")
-        }
-    }
+/// The destination of a schedule that encrypts to keys of age, which only an earlier release can have set.
+pub(crate) fn age_destination(status: &ScheduleStatus) -> Option<&str> {
+    let schedule = status.schedule.as_ref().filter(|_| !status.uses_target)?;
+    Some(&schedule.destination)
 }
 
 pub(crate) async fn run_now(session: &mut Session) -> Result<()> {
@@ -104,7 +31,7 @@ pub(crate) async fn run_now(session: &mut Session) -> Result<()> {
 }
 
 pub(crate) async fn status(session: &Session) -> Result<ScheduleStatus> {
-    session.client.get(PATH, &[]).await.map_err(unless_older)
+    session.client.get(PATH, &[]).await
 }
 
 /// Advises the user to make a backup after a rotation of the CA, unless a schedule will make one. An error is ignored,
@@ -194,6 +121,7 @@ pub(crate) fn describe(status: &ScheduleStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api_types::backup::Schedule;
 
     #[test]
     fn a_run_in_progress_and_an_outdated_backup_are_shown() {

@@ -66,7 +66,7 @@ fn obstacle(saved: &SavedVolume) -> Option<String> {
     let (name, host, error) = (&saved.volume, &saved.host, &saved.error);
     let why = if !error.is_empty() {
         format!(
-            "its backups cannot be read ({error}): repair that, if need be with 'starling volume backup target set', and repeat this command"
+            "its backups cannot be read ({error}): repair that, if need be with 'starling backup set', and repeat this command"
         )
     } else if saved.backup_id.is_empty() {
         format!(

@@ -1,6 +1,6 @@
 //! `volume backup create`.
 
-use super::{overview, path, short, size, unless_older};
+use super::{overview, path, short, size};
 use crate::volume::claims::WITH_CLAIMS;
 use crate::volume::moves::bytes_of;
 use api_types::starling::VolumeClaim;
@@ -121,8 +121,7 @@ fn progress(request: &Request, volume: &VolumeStatus) -> String {
 pub(super) async fn run(session: &mut Session, args: &CreateArgs) -> Result<()> {
     if args.cancel {
         let cancel = async |session: &mut Session, volume: &str| {
-            let canceled = session.client.delete(&path(volume, "run")?, &[]).await;
-            canceled.map_err(unless_older)?;
+            session.client.delete(&path(volume, "run")?, &[]).await?;
             Ok(volume.to_owned())
         };
         return session.each(&args.volumes, cancel).await;

@@ -170,8 +170,10 @@ pub(super) async fn restore(session: &mut Session, args: &RestoreArgs, below: &s
     query.extend(args.node.as_deref().map(|node| ("node", node)));
     query.extend(args.force.then_some(("force", "1")));
     let route = path(volume, "path")?;
-    let restored = session.client.post_json(&route, &query, None::<&()>).await;
-    let RestoredPath { replaced } = restored.map_err(crate::unless_0_5)?;
+    let RestoredPath { replaced } = session
+        .client
+        .post_json(&route, &query, None::<&()>)
+        .await?;
     session.console.line(match replaced.is_empty() {
         true => format!("restored {below} in {volume}"),
         false => format!("restored {below} in {volume}; what was there is now {replaced}"),

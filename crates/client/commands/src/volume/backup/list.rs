@@ -2,7 +2,7 @@
 
 use super::create::activity;
 use super::target::{NO_DESTINATION, PAUSED};
-use super::{overview, path, short, size, time, unless_older};
+use super::{overview, path, short, size, time};
 use api_types::Timestamp;
 use api_types::volume_backup::{Backup, Overview, State, stretch_reason};
 use clap::Args;
@@ -72,8 +72,7 @@ pub(super) async fn run(session: &mut Session, args: &ListArgs) -> Result<()> {
         quiet: args.quiet,
     };
     if let Some(volume) = &args.volume {
-        let listed = stored(session, volume, args.node.as_deref()).await;
-        let mut backups = listed.map_err(unless_older)?;
+        let mut backups = stored(session, volume, args.node.as_deref()).await?;
         for damaged in backups.extract_if(.., |it| it.damaged) {
             session.console.line_err(format!(
                 "WARNING: the backup {} cannot be read: run 'starling volume backup verify --repair {volume}'",

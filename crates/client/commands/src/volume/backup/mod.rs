@@ -18,9 +18,8 @@ pub(crate) use read::{RestoreArgs, restore_volume};
 use api_types::Timestamp;
 use api_types::volume_backup::Overview;
 use clap::Subcommand;
-use client::{BoxedFuture, Error, Query, Result};
+use client::{BoxedFuture, Query, Result};
 use console::session::{Session, object};
-use notation::reason::Code;
 use notation::units::human_size;
 
 const PATH: &str = "/volume-backups";
@@ -40,16 +39,6 @@ Examples:
 /// The subcommands for backups of volumes.
 #[derive(Debug, Clone, Subcommand)]
 pub enum BackupCommand {
-    /// Manage where backups are stored
-    #[command(
-        hide = true,
-        after_help = "These are older commands, for volumes only: see 'starling backup'."
-    )]
-    Target {
-        /// What to do.
-        #[command(subcommand)]
-        command: target::TargetCommand,
-    },
     /// Back up volumes now
     #[command(
         after_help = "In a swarm, the volumes must be claimed.\n\nExamples:\n  starling volume backup create data\n  starling volume backup create --cancel data"
@@ -61,12 +50,6 @@ pub enum BackupCommand {
         after_help = "Examples:\n  starling volume backup ls\n  starling volume backup ls data"
     )]
     Ls(list::ListArgs),
-    /// Check the backups of a volume for damage
-    #[command(
-        hide = true,
-        after_help = "This is an older command: see 'starling volume backup verify'."
-    )]
-    Check(read::CheckArgs),
     /// Check the backups of a volume and test a restore, or repair them
     #[command(after_help = verify::HELP)]
     Verify(verify::VerifyArgs),
@@ -89,12 +72,6 @@ pub enum BackupCommand {
         after_help = "Example:\n  starling volume backup rm data 4f2a91c3"
     )]
     Rm(keep::Named),
-    /// Remove the damaged data from the backups of a volume
-    #[command(
-        hide = true,
-        after_help = "This is an older name of 'starling volume backup verify --repair'."
-    )]
-    Repair(read::RepairArgs),
     /// Create a volume, or replace its content or one path, from a backup
     #[command(
         after_help = "This works like 'volume import', with the volume's newest backup unless you choose one.\nWith --force and --node, it takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume backup restore data --at 2h --as data-before\n  starling volume backup restore --force --node w2 data\n  starling volume backup restore data --path images/logo.png"
@@ -104,16 +81,13 @@ pub enum BackupCommand {
 
 pub(super) async fn run(session: &mut Session, command: &BackupCommand) -> Result<()> {
     match command {
-        BackupCommand::Target { command } => target::run(session, command).await,
         BackupCommand::Create(args) => create::run(session, args).await,
         BackupCommand::Ls(args) => list::run(session, args).await,
-        BackupCommand::Check(args) => read::check(session, args).await,
         BackupCommand::Verify(args) => verify::run(session, args).await,
-        BackupCommand::Files(args) => files::list(session, args).await.map_err(unless_0_4),
-        BackupCommand::Cat(args) => files::cat(session, args).await.map_err(unless_0_4),
-        BackupCommand::Hold(args) => keep::hold(session, args).await.map_err(unless_0_4),
+        BackupCommand::Files(args) => files::list(session, args).await,
+        BackupCommand::Cat(args) => files::cat(session, args).await,
+        BackupCommand::Hold(args) => keep::hold(session, args).await,
         BackupCommand::Rm(args) => keep::remove(session, args).await,
-        BackupCommand::Repair(args) => read::repair(session, args).await,
         BackupCommand::Restore(args) => match &args.path {
             Some(path) => files::restore(session, args, path).await,
             None => restore_volume(session, args).await,
@@ -121,19 +95,15 @@ pub(super) async fn run(session: &mut Session, command: &BackupCommand) -> Resul
     }
 }
 
-/// Asks the daemon to check the backup labels of a container, before anything is created. Returns false if the daemon does
-/// not support backups, and so would ignore the labels.
+/// Asks the daemon to check the backup labels of a container, before anything is created. Docker's would ignore them.
 pub fn check_labels<'a>(
     client: &'a client::Client,
     labels: &'a api_types::StringMap,
-) -> BoxedFuture<'a, bool> {
+) -> BoxedFuture<'a, ()> {
     Box::pin(async move {
+        client.require_starling("a label for backups").await?;
         let path = format!("{PATH}/labels");
-        match client.post(&path, &[], Some(labels)).await {
-            Ok(_) => Ok(true),
-            Err(error) if error.is_not_found() => Ok(false),
-            Err(error) => Err(error),
-        }
+        client.post(&path, &[], Some(labels)).await.map(drop)
     })
 }
 
@@ -142,33 +112,7 @@ fn path(volume: &str, action: &str) -> Result<String> {
 }
 
 async fn overview(session: &Session, query: Query<'_>) -> Result<Overview> {
-    session.client.get(PATH, query).await.map_err(unless_older)
-}
-
-/// Explains the answer of a daemon that lacks the route.
-fn unless_older(error: Error) -> Error {
-    match &error {
-        Error::Api {
-            code: Some(Code::NoSuchRoute),
-            ..
-        } => Error::Failed(
-            "this daemon has no backups of volumes: they need starling 0.4.0 or later".into(),
-        ),
-        _ => error,
-    }
-}
-
-/// As [`unless_older`], for a route that 0.4.0 lacks too.
-fn unless_0_4(error: Error) -> Error {
-    match &error {
-        Error::Api {
-            code: Some(Code::NoSuchRoute),
-            ..
-        } => Error::Failed(
-            "this command needs a daemon with starling 0.5.0 or later: upgrade it".into(),
-        ),
-        _ => error,
-    }
+    session.client.get(PATH, query).await
 }
 
 pub(super) fn short(id: &str) -> &str {

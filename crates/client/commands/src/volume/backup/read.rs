@@ -1,6 +1,6 @@
-//! `volume backup check`, `repair` and `restore`, which follow a stream of progress.
+//! `volume backup restore`, and the stream of progress that it shares with checks and repairs.
 
-use super::{path, short, size, time, unless_older};
+use super::{path, short, size, time};
 use crate::volume::archive::report_import;
 use crate::volume::moves::bytes_of;
 use api_types::Timestamp;
@@ -17,34 +17,6 @@ use notation::units::human_duration;
 
 /// The seconds by which the clocks of a client and a host may differ without a remark.
 const CLOCK_TOLERANCE: i64 = 60;
-
-/// Flags of `volume backup check`.
-#[derive(Debug, Clone, Args)]
-pub struct CheckArgs {
-    /// Volume name
-    #[arg(value_name = "VOLUME")]
-    pub(super) volume: String,
-    /// Also download and verify all data
-    #[arg(long)]
-    pub(super) read_data: bool,
-    /// Read the repository on this node (default: the node of the claim, or this host)
-    #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
-    pub(super) node: Option<String>,
-}
-
-/// Flags of `volume backup repair`.
-#[derive(Debug, Clone, Args)]
-pub struct RepairArgs {
-    /// Volume name
-    #[arg(value_name = "VOLUME")]
-    pub(super) volume: String,
-    /// Delete the backups that cannot be restored in full
-    #[arg(short, long)]
-    pub(super) force: bool,
-    /// Repair the repository on this node (default: the node of the claim, or this host)
-    #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
-    pub(super) node: Option<String>,
-}
 
 /// Flags of `volume backup restore`.
 #[derive(Debug, Clone, Default, Args)]
@@ -76,31 +48,6 @@ pub struct RestoreArgs {
     /// `KEY=VALUE`, which replaces that label of the backup.
     #[arg(skip)]
     pub label: Option<String>,
-}
-
-pub(super) async fn check(session: &mut Session, args: &CheckArgs) -> Result<()> {
-    let volume = &args.volume;
-    let mut query = Vec::from_iter(args.node.as_deref().map(|node| ("node", node)));
-    query.extend(args.read_data.then_some(("readData", "1")));
-    follow(session, volume, "check", &query, "checking").await?;
-    session.console.line(match args.read_data {
-        true => format!("the backups of {volume} are intact"),
-        false => format!(
-            "the structure of the backups of {volume} is intact; --read-data also verifies their data"
-        ),
-    })
-}
-
-pub(super) async fn repair(session: &mut Session, args: &RepairArgs) -> Result<()> {
-    let volume = &args.volume;
-    let mut query = Vec::from_iter(args.node.as_deref().map(|node| ("node", node)));
-    query.extend(args.force.then_some(("force", "1")));
-    let end = follow(session, volume, "repair", &query, "repairing").await?;
-    for id in &end.deleted {
-        let id = short(id);
-        (session.console).line(format!("deleted the incomplete backup {id}"))?;
-    }
-    (session.console).line(format!("the backups of {volume} are intact"))
 }
 
 /// The line that says which backup a restore takes, when it was made, and where it comes from.
@@ -186,12 +133,7 @@ pub(super) async fn follow(
         ))
     };
     let work = async {
-        let response = session.client.stream(Method::POST, &path, query).await;
-        let mut response = response.map_err(if action == "removal" {
-            super::unless_0_4
-        } else {
-            unless_older
-        })?;
+        let mut response = session.client.stream(Method::POST, &path, query).await?;
         let (mut is_named, mut warned) = (false, 0);
         while let Some(bytes) = (response.next().await).map_err(|it| cut(it.to_string()))? {
             for line in lines.push(&bytes) {

@@ -1,9 +1,9 @@
-//! `volume backup target`.
+//! The destination of backups, and its passphrase.
 
-use super::{PATH, overview, unless_older};
+use super::{PATH, overview};
 use crate::swarm::{S3Flags, print};
 use api_types::volume_backup::Target;
-use clap::{Args, Subcommand};
+use clap::Args;
 use client::{Error, Result};
 use console::session::Session;
 use std::io::{IsTerminal, Read};
@@ -12,37 +12,7 @@ use std::path::{Path, PathBuf};
 /// The bytes of a passphrase's file. A longer one is some other file.
 const MAX_PASSPHRASE_BYTES: usize = 4096;
 
-const SET_HELP: &str = "\
-Keep the passphrase elsewhere: after the loss of all hosts, nothing else opens the backups.
-The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from --s3-credentials-file.
-
-Example:
-  starling volume backup target set s3://backups/volumes \\
-      --passphrase-file ~/.keys/pass.txt --s3-endpoint https://s3.example.com";
-
-/// The subcommands for the destination.
-#[derive(Debug, Clone, Subcommand)]
-pub enum TargetCommand {
-    /// Set or replace the destination; in a clone, this also resumes backups
-    #[command(after_help = SET_HELP)]
-    Set(Box<SetArgs>),
-    /// Display the destination
-    #[command(visible_alias = "inspect")]
-    Show {
-        /// Format the output: 'json', or a Go TEMPLATE such as '{{.Destination}}'
-        #[arg(long, value_name = "FORMAT")]
-        format: Option<String>,
-    },
-    /// Remove the destination, which ends all backups; those that are stored stay
-    #[command(visible_alias = "remove")]
-    Rm {
-        /// Remove the destination that this host had before it joined a swarm
-        #[arg(long)]
-        local: bool,
-    },
-}
-
-/// Flags of `volume backup target set` and `backup set`.
+/// Flags of `backup set`.
 #[derive(Debug, Clone, Args)]
 pub struct SetArgs {
     /// An absolute directory that exists on every host, or s3://BUCKET/FOLDER
@@ -71,27 +41,10 @@ impl SetArgs {
     }
 }
 
-pub(super) async fn run(session: &mut Session, command: &TargetCommand) -> Result<()> {
-    match command {
-        TargetCommand::Set(args) => {
-            set(session, args).await?;
-            session.console.line(
-                "The target is set. Keep the passphrase elsewhere: a restore on new hosts needs it.",
-            )
-        }
-        TargetCommand::Show { format } => show(session, format.as_deref()).await,
-        TargetCommand::Rm { local } => {
-            remove(session, *local).await?;
-            (session.console).line("The target is removed. Its backups stay.")
-        }
-    }
-}
-
 /// Sets the destination for volumes only, and returns its name.
 pub(crate) async fn set(session: &Session, args: &SetArgs) -> Result<String> {
     let ((target, query), path) = (args.read()?, format!("{PATH}/target"));
-    let set = session.client.post(&path, &query, Some(&target)).await;
-    set.map_err(unless_older)?;
+    session.client.post(&path, &query, Some(&target)).await?;
     Ok(target.destination)
 }
 
@@ -111,8 +64,7 @@ pub(crate) async fn show(session: &mut Session, format: Option<&str>) -> Result<
 pub(crate) async fn remove(session: &Session, is_local: bool) -> Result<()> {
     let query = Vec::from_iter(is_local.then_some(("local", "1")));
     let path = format!("{PATH}/target");
-    let removed = session.client.delete(&path, &query).await;
-    removed.map(drop).map_err(unless_older)
+    session.client.delete(&path, &query).await.map(drop)
 }
 
 pub(super) const PAUSED: &str = "Backups are paused, because this swarm is a clone: give it a destination of its own with 'starling backup set'.";

@@ -1,8 +1,8 @@
 //! `volume backup verify`.
 
 use super::create::activity;
-use super::read::{self, CheckArgs, RepairArgs};
-use super::{overview, path, unless_0_4};
+use super::read::follow;
+use super::{overview, path, short};
 use api_types::volume_backup::State;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args};
@@ -45,38 +45,22 @@ pub struct VerifyArgs {
 }
 
 pub(super) async fn run(session: &mut Session, args: &VerifyArgs) -> Result<()> {
-    let VerifyArgs {
-        volume,
-        read_data,
-        repair,
-        force,
-        node,
-    } = args.clone();
-    if repair {
-        read::repair(
-            session,
-            &RepairArgs {
-                volume,
-                force,
-                node,
-            },
-        )
-        .await
-    } else if read_data {
-        read::check(
-            session,
-            &CheckArgs {
-                volume,
-                read_data,
-                node,
-            },
-        )
-        .await
+    let volume = &args.volume;
+    let mut query = Vec::from_iter(args.node.as_deref().map(|node| ("node", node)));
+    if args.repair {
+        query.extend(args.force.then_some(("force", "1")));
+        let end = follow(session, volume, "repair", &query, "repairing").await?;
+        for id in &end.deleted {
+            let id = short(id);
+            (session.console).line(format!("deleted the incomplete backup {id}"))?;
+        }
+    } else if args.read_data {
+        query.push(("readData", "1"));
+        follow(session, volume, "check", &query, "checking").await?;
     } else {
-        run_scheduled_check(session, &volume)
-            .await
-            .map_err(unless_0_4)
+        return run_scheduled_check(session, volume).await;
     }
+    (session.console).line(format!("the backups of {volume} are intact"))
 }
 
 async fn state(session: &Session, volume: &str) -> Result<State> {

@@ -1,6 +1,6 @@
 //! Begins and follows a restore that the swarm carries out. Leaving the wait changes nothing.
 
-use super::switch::{await_tasks, is_unknown_route};
+use super::switch::await_tasks;
 use crate::volume::moves::bytes_of;
 use api_types::stack_restore::{StackRestore, StackRestoreRequest};
 use client::{DRY_RUN, Error, Query, Result};
@@ -22,16 +22,15 @@ async fn send(
         .await
 }
 
-/// Checks a restore. Returns whether the swarm would carry it out, which needs 0.7.0 on all nodes.
-pub(super) async fn is_possible(
+/// Fails if the swarm would refuse the restore.
+pub(super) async fn check(
     session: &Session,
     stack: &str,
     request: &StackRestoreRequest,
-) -> Result<bool> {
-    match send(session, stack, &[DRY_RUN], Some(request)).await {
-        Err(error) if is_unknown_route(&error) => Ok(false),
-        checked => checked.map(|_| true),
-    }
+) -> Result<()> {
+    send(session, stack, &[DRY_RUN], Some(request))
+        .await
+        .map(drop)
 }
 
 pub(super) async fn restore(
@@ -54,15 +53,7 @@ pub async fn undo_restore(
     force: bool,
 ) -> Result<()> {
     let (undo, force) = (("undo", "1"), ("force", if force { "1" } else { "0" }));
-    let plan = send(session, stack, &[undo, force, DRY_RUN], None)
-        .await
-        .map_err(|error| match is_unknown_route(&error) {
-            true => Error::Failed(
-                "--undo needs Starling 0.7.0 on all nodes: go back with 'starling volume use'"
-                    .into(),
-            ),
-            false => error,
-        })?;
+    let plan = send(session, stack, &[undo, force, DRY_RUN], None).await?;
     let volumes = Vec::from_iter(plan.volumes.iter().map(|it| it.name.as_str())).join(", ");
     session.console.line(match plan.is_cancelled {
         true if plan.at.is_none() && plan.may_be_mixed => format!("The undo is given up. The services start, although these may be from different times: {volumes}."),

@@ -145,7 +145,7 @@ impl Inventory {
     }
 }
 
-/// The copies that only the claim knows of. Nodes of 0.3.0 report none.
+/// The copies that only the claim knows of. A leader has none from a node that has not reported to it.
 fn unreported(claim: &VolumeClaim, reported: &[VolumeCopy]) -> Vec<VolumeCopy> {
     let unmeasured = VolumeCopy {
         volume: claim.volume.clone(),

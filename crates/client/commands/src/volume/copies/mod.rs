@@ -96,9 +96,8 @@ async fn read_copies(session: &Session, volume: &str) -> Result<(Inventory, Opti
     let answer: VolumeList = session.client.get("/volumes", &query).await?;
     let gap = answer.starling.is_none().then(|| {
         let why = answer.warnings.into_iter().flatten().next();
-        let why = why.unwrap_or_else(|| {
-            "run the command on a manager, or on a host without a swarm that runs 0.5.0 or later".into()
-        });
+        let why = why
+            .unwrap_or_else(|| "run the command on a manager, or on a host without a swarm".into());
         Gap {
             text: format!("the copies on hosts cannot be listed: {why}"),
             is_denied: false,

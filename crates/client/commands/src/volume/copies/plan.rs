@@ -122,6 +122,15 @@ pub(super) fn operation(inventory: &Inventory, entry: &Entry, force: bool) -> Re
     }
 }
 
+/// The operation of `--failover`, which does not ask the volume's host for its last writes.
+pub(super) fn failover(entry: &Entry) -> Result<Operation> {
+    match (&entry.kind, entry.time) {
+        (Kind::Standby, Some(_)) => Ok(Operation::FailOver),
+        (Kind::Standby, None) => Err(refusal(entry, format!("it {}", entry.note))),
+        _ => Err(refusal(entry, "--failover needs a standby")),
+    }
+}
+
 /// Whether a node starts tasks.
 pub(super) fn takes_tasks(node: &Node) -> bool {
     node.status.state == "ready" && node.spec.availability == "active"

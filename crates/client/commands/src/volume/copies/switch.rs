@@ -14,7 +14,6 @@ use client::{DRY_RUN, Error, Result};
 use console::confirm::confirmed;
 use console::session::{Session, object};
 use console::wait::poll;
-use notation::reason::Code;
 use std::io::IsTerminal;
 
 /// The most nodes that are tried for the restore of a backup. Each takes a request.
@@ -43,12 +42,18 @@ pub struct UseArgs {
     /// Confirm that the volume's host is off, if it is down; if it still runs, both hosts accept writes. Implies --yes
     #[arg(short, long)]
     force: bool,
+    /// With --force, let the standby take over although the volume's host seems to work, as when its disk hangs
+    #[arg(long, requires = "force")]
+    failover: bool,
 }
 
 pub(in crate::volume) async fn use_copy(session: &mut Session, args: &UseArgs) -> Result<()> {
     let inventory = read(session, args).await?;
     let entry = plan::find(&inventory, &args.copy)?;
-    let operation = plan::operation(&inventory, entry, args.force)?;
+    let mut operation = plan::operation(&inventory, entry, args.force)?;
+    if args.failover {
+        operation = plan::failover(entry)?;
+    }
     let info: Info = session.client.get("/info", &[]).await?;
     let in_swarm = info.swarm.local_node_state != "inactive";
     let mut mounting = match in_swarm {
@@ -152,7 +157,7 @@ async fn place_copy(
             id
         }
     };
-    // A node of 0.3.0 is known only by its host's name.
+    // A copy that only the claim lists is known by its host's name.
     let is_unreported = entry.is_reachable.is_none() && matches!(entry.kind, Kind::Old { .. });
     let reference = if is_unreported {
         &entry.host
@@ -162,13 +167,10 @@ async fn place_copy(
     if !reference.is_empty() {
         place = place_of(node(session, entry, reference).await?);
     }
-    match reinstate(session, args, (name.as_str(), None), &place, true).await {
-        // An older manager can claim, but not check that in advance.
-        Err(error) if *operation == Operation::Claim && is_unknown_route(&error) => Ok(place),
-        checked => checked
-            .map(|_| place)
-            .map_err(|error| explain(entry, error)),
-    }
+    let checked = reinstate(session, args, (name.as_str(), None), &place, true).await;
+    checked
+        .map(|_| place)
+        .map_err(|error| explain(entry, error))
 }
 
 /// Chooses the node on which a backup is restored: the first candidate that the daemon accepts. If it accepts none, the
@@ -204,22 +206,8 @@ async fn place_backup(
     ))
 }
 
-pub(super) fn is_unknown_route(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Api {
-            code: Some(Code::NoSuchRoute),
-            ..
-        } | Error::Api { status: 501, .. }
-    )
-}
-
 fn explain(entry: &Entry, error: Error) -> Error {
     match error {
-        _ if is_unknown_route(&error) => refusal(
-            entry,
-            "the daemon cannot keep the data that this replaces: upgrade it to 0.5.0 or later",
-        ),
         Error::Api {
             status: 409,
             message,
@@ -301,12 +289,8 @@ async fn carry_out(
             return moves::run(session, &how).await.map(|()| None);
         }
         Operation::FailOver => {
-            let how = standbys::FailoverArgs {
-                name: volume,
-                node,
-                force: args.force,
-            };
-            return standbys::fail_over(session, &how).await.map(|()| None);
+            let done = standbys::fail_over(session, &volume, &place.node, args.force).await;
+            return done.map(|()| None);
         }
         Operation::Claim => None,
         Operation::Reinstate { name } => Some(name.clone()),

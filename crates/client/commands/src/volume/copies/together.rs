@@ -1,8 +1,8 @@
 //! Restores several volumes as they were at one time, in their places or under other names.
 
-use super::inventory::{Inventory, is_up, retired_id};
+use super::inventory::{Inventory, is_up};
 use super::plan::VolumeHost;
-use super::switch::{UseArgs, await_tasks, reinstate, restored_name};
+use super::switch::{UseArgs, reinstate, restored_name};
 use super::{by_swarm, moment, read_copies, services};
 use crate::volume::backup::{self, RestoreArgs};
 use api_types::service::Service;
@@ -70,30 +70,6 @@ struct Part {
 impl Part {
     fn volume(&self) -> &str {
         &self.inventory.volume
-    }
-
-    /// Makes the retired volume `name` the volume. Returns the new name of the data that this replaces.
-    async fn switch(&self, session: &mut Session, name: &str, is_dry_run: bool) -> Result<String> {
-        let backup = Some(self.backup.id.as_str()).filter(|_| name == self.name && !is_dry_run);
-        let args = UseArgs::of(self.volume());
-        let switched = reinstate(session, &args, (name, backup), &self.place, is_dry_run).await;
-        let switched = switched.map_err(about(self.volume()))?;
-        for warning in switched.warnings.iter().filter(|_| !is_dry_run) {
-            session.console.line_err(format!("WARNING: {warning}"));
-        }
-        Ok(switched.retired)
-    }
-
-    fn command_to_go_back(&self, retired: &str) -> String {
-        let host = self
-            .inventory
-            .current()
-            .map_or(&self.place.host, |it| &it.id);
-        format!(
-            "starling volume use {} {}",
-            self.volume(),
-            retired_id(host, retired)
-        )
     }
 }
 
@@ -199,10 +175,8 @@ async fn in_place(
             .map(|it| (it.volume().into(), it.backup.id.clone()))
             .collect(),
     };
-    let (is_by_swarm, mut active) = (
-        by_swarm::is_possible(session, stack, &request).await?,
-        BTreeSet::new(),
-    );
+    by_swarm::check(session, stack, &request).await?;
+    let mut active = BTreeSet::new();
     for part in parts {
         let (volume, host) = (part.volume(), &part.place.host);
         if !part.is_reachable {
@@ -210,7 +184,9 @@ async fn in_place(
                 "volume {volume} is on {host}, which is not reachable: bring it back, or choose from 'starling volume copies {volume}'"
             )));
         }
-        part.switch(session, &part.name, true).await?;
+        let args = UseArgs::of(volume);
+        let tried = reinstate(session, &args, (&part.name, None), &part.place, true).await;
+        tried.map_err(about(volume))?;
         let mounting = services::mounting(session, &part.inventory).await?;
         let is_global = |it: &&Service| it.spec.mode.global.is_some();
         if let Some(service) = mounting.iter().find(is_global) {
@@ -250,70 +226,5 @@ async fn in_place(
     if !flags.is_confirmed(session)? {
         return Ok(());
     }
-    match is_by_swarm {
-        true => by_swarm::restore(session, stack, &request).await,
-        false => by_client(session, parts, &active).await,
-    }
-}
-
-/// For a swarm that has a node before 0.7.0.
-async fn by_client(session: &mut Session, parts: &[Part], active: &[String]) -> Result<()> {
-    (session.console).line_err("WARNING: until all nodes run 0.7.0, this client carries out the restore: keep it connected");
-    // The backups are restored as retired copies first, so the services keep running until the switch.
-    for (done, part) in parts.iter().enumerate() {
-        let (id, node) = (&part.backup.id, Some(part.place.node.as_str()));
-        let restored =
-            backup::restore_as_retired(session, part.volume(), id, &part.name, node).await;
-        restored.inspect_err(|_| {
-            let left = parts[..done]
-                .iter()
-                .map(|it| format!("; the restored files stay as {}", it.name));
-            (session.console).line_err(format!("no volume was changed{}", String::from_iter(left)));
-        })?;
-    }
-    let nodes = Vec::from_iter(parts.iter().map(|it| it.place.node.as_str()));
-    let switch = async |session: &mut Session| switch_all(session, parts).await;
-    let retired = services::while_stopped(session, active, &nodes, switch).await?;
-    let observed = match active.is_empty() {
-        true => session.console.line("the volumes are restored"),
-        false => await_tasks(session, "the volumes are restored", active).await,
-    };
-    for (part, retired) in parts
-        .iter()
-        .zip(retired)
-        .filter(|(_, name)| !name.is_empty())
-    {
-        (session.console).line(format!("to go back: {}", part.command_to_go_back(&retired)))?;
-    }
-    observed
-}
-
-/// Switches each volume to its restored copy, and returns the new names of the replaced data. If one switch fails, the
-/// earlier ones are undone.
-async fn switch_all(session: &mut Session, parts: &[Part]) -> Result<Vec<String>> {
-    let mut retired = Vec::new();
-    for part in parts {
-        let error = match part.switch(session, &part.name, false).await {
-            Ok(name) => {
-                retired.push(name);
-                continue;
-            }
-            Err(error) => error,
-        };
-        for (part, name) in parts.iter().zip(&retired) {
-            let (volume, command) = (part.volume(), part.command_to_go_back(name));
-            let line = match part.switch(session, name, false).await {
-                Ok(_) => format!("volume {volume} has its present data again"),
-                Err(error) => {
-                    format!("WARNING: volume {volume} stays restored ({error}): run '{command}'")
-                }
-            };
-            session.console.line_err(line);
-        }
-        let volume = part.volume();
-        return Err(Error::Failed(format!(
-            "{error}; see 'starling volume copies {volume}'"
-        )));
-    }
-    Ok(retired)
+    by_swarm::restore(session, stack, &request).await
 }

@@ -166,7 +166,7 @@ fn set_up() -> Write {
 }
 
 #[test]
-fn one_setup_needs_new_managers_and_replaces_no_schedule_with_keys_of_age() {
+fn one_setup_needs_new_managers_and_replaces_a_schedule_with_keys_of_age() {
     let refusal = |h: &mut Harness| {
         let before = h.store.cluster().cloned();
         let refusal = h.execute(set_up()).unwrap_err().to_string();
@@ -176,8 +176,6 @@ fn one_setup_needs_new_managers_and_replaces_no_schedule_with_keys_of_age() {
     assert!(refusal(&mut harness()).contains("does not know 'starling backup set'"));
     let mut h = harness();
     h.schedule_hourly(false);
-    assert!(refusal(&mut h).contains("schedule rm"));
-    h.schedule_hourly(true);
     h.execute(set_up()).unwrap();
     let backups = h.of_swarm();
     assert!(backups.use_destination() && backups.running_since(h.now).is_some());
