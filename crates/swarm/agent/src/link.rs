@@ -126,6 +126,10 @@ impl Link {
                     Err(error) => {
                         tracing::debug!(%error, "no session");
                         why = error.to_string();
+                        let is_news = || self.status.borrow().error != why;
+                        if matches!(error, SessionError::BelowFloor { .. }) && is_news() {
+                            tracing::error!("{why}");
+                        }
                         Input::Failed(addr, error.into_failure())
                     }
                 },

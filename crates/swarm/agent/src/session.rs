@@ -150,6 +150,8 @@ pub(crate) enum SessionError {
     NeedsInventory { addr: String },
     #[error("{addr} has a state from before the swarm was restored")]
     Outdated { addr: String },
+    #[error("{}", model::feature::refusal_below_floor(addr, ""))]
+    BelowFloor { addr: String },
     #[error("{addr} refused this node: {message}")]
     Refused { addr: String, message: String },
     #[error("{addr} aborted the session: {message}")]
@@ -159,7 +161,10 @@ pub(crate) enum SessionError {
 impl SessionError {
     pub(crate) fn into_failure(self) -> Failure {
         match self {
-            Self::Connect { .. } | Self::Timeout { .. } | Self::Broken { .. } => Failure::NoAnswer,
+            Self::Connect { .. }
+            | Self::Timeout { .. }
+            | Self::Broken { .. }
+            | Self::BelowFloor { .. } => Failure::NoAnswer,
             Self::NotLeader { leader, .. } => {
                 Failure::NotLeader(Some(leader).filter(|it| !it.is_empty()))
             }
@@ -254,6 +259,10 @@ async fn handshake(
     match first.and_then(|first| first.message) {
         Some(ToAgent::Welcome(welcome)) if welcome.epoch < resume.epoch => {
             Err(SessionError::Outdated { addr: addr.into() })
+        }
+        // Only a leader below the floor sets no limit.
+        Some(ToAgent::Welcome(welcome)) if welcome.kept_logs_limit == 0 => {
+            Err(SessionError::BelowFloor { addr: addr.into() })
         }
         Some(ToAgent::NeedInventory(_)) => Err(SessionError::NeedsInventory { addr: addr.into() }),
         Some(ToAgent::Welcome(welcome)) => Ok(Session {

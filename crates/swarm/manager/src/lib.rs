@@ -31,6 +31,7 @@ mod dispatcher;
 mod docker_node;
 mod doctor;
 mod driver;
+mod floor;
 mod image_directory;
 mod logs;
 mod machine;
@@ -54,6 +55,7 @@ mod volume_orders;
 
 pub use connector::{Connector, connect_to_join, connect_with, is_local};
 pub use control::forward::{control as control_client, membership as membership_client};
+pub use floor::is_below_floor;
 pub use logs::LogStream;
 pub use machine::{EVENT_RING, EventBatch, EventReader, EventsGone};
 pub use manager::{End, Manager, ManagerConfig};

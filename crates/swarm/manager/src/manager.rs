@@ -13,6 +13,7 @@ use crate::control::{
 use crate::dispatcher::{DispatcherService, Sessions};
 use crate::doctor::Doctor;
 use crate::driver::{Driver, ProposalError};
+use crate::floor::Members;
 use crate::image_directory::{ImageDirectory, ImageDirectoryService};
 use crate::logs::{LogBroker, LogSource, LogStream, LogsService};
 use crate::machine::{EventBatch, EventReader, EventsGone, Machine};
@@ -122,7 +123,8 @@ impl Manager {
             let (machine, applied) = Machine::new();
             let authorizer = Authorizer::new(Arc::clone(&credentials), Arc::clone(&machine));
             let state_machine: Arc<dyn consensus::StateMachine> = Arc::clone(&machine) as _;
-            let start = Raft::start(raft_config, state_machine, Arc::new(connector.clone()));
+            let members = Members::new(connector.clone(), Arc::clone(&machine));
+            let start = Raft::start(raft_config, state_machine, Arc::new(members.clone()));
             let started = crate::consensus_runtime::handle().spawn(start).await;
             let raft =
                 started.map_err(|error| consensus::StartError::Engine(error.to_string()))??;
@@ -186,7 +188,7 @@ impl Manager {
             let manager = Manager {
                 inner: Arc::new(inner),
             };
-            let routes = manager.routes(&authorizer);
+            let routes = manager.routes(&authorizer, members);
             let server = NodeServer::start(listener, credentials, authorizer, routes);
             let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
             let images = isolation::plain::spawn(Arc::clone(&here.images).run());
@@ -230,7 +232,7 @@ impl Manager {
         self.inner.here.list_usage().usage
     }
 
-    fn routes(&self, authorizer: &Authorizer) -> Routes {
+    fn routes(&self, authorizer: &Authorizer, members: Members) -> Routes {
         let inner = &*self.inner;
         let LocalControl {
             machine,
@@ -242,9 +244,9 @@ impl Manager {
         } = inner.here.clone();
         let authorizer = authorizer.clone();
         let managers_only = {
-            let authorizer = authorizer.clone();
+            let (authorizer, raft) = (authorizer.clone(), raft.clone());
             move |request: Request<()>| -> Result<Request<()>, Status> {
-                authorizer.manager(&request)?;
+                members.admit(&raft, &authorizer.manager(&request)?)?;
                 Ok(request)
             }
         };

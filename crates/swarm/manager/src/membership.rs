@@ -7,13 +7,13 @@ use crate::control::{Failed, LEADER_WAIT, LeaderChannel, Route};
 use crate::machine::Machine;
 use consensus::{Member, MembershipError, Raft};
 use model::control::ControlError;
+use model::feature::{Release, refusal_below_floor};
 use model::{NodeId, Role};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
-use wire::log::formats;
 use wire::pb::membership as pb;
 use wire::pb::membership::membership_server::Membership;
 
@@ -94,19 +94,22 @@ impl MembershipService {
     }
 
     fn check_log_format(&self, request: &pb::JoinRequest) -> Result<(), Failed> {
-        let oldest = model::feature::Release::OLDEST_IN_SWARM.format();
-        let format = self.machine.view().format().max(oldest);
-        let reads = request.reads.max(formats::OLDEST);
+        let (view, reads) = (self.machine.view(), request.reads);
+        if reads < Release::OLDEST_IN_SWARM.format() {
+            let node = view.node(&NodeId::from(request.node.as_str()));
+            let text = match node.and_then(|node| node.description.as_ref()) {
+                Some(known) => refusal_below_floor(&known.hostname, &known.engine_version),
+                None => refusal_below_floor(&request.node, ""),
+            };
+            return Err(Failed::Final(ControlError::FailedPrecondition(text)));
+        }
+        let format = view.format();
         if reads >= format {
             return Ok(());
         }
-        let or_end_hold = match reads >= model::feature::Release::OLDEST_HOLD.format() {
-            true => " or remove hold-version from its daemon's settings,",
-            false => "",
-        };
         let text = format!(
             "node {} runs a version of starling that reads the cluster's state up to format {reads}, but the state has format {format}: \
-             install the version of the other managers on it,{or_end_hold} and join again",
+             install the version of the other managers on it, or remove hold-version from its daemon's settings, and join again",
             request.node
         );
         Err(Failed::Final(ControlError::FailedPrecondition(text)))

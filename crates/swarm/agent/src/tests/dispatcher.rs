@@ -105,7 +105,7 @@ impl Dispatcher for Service {
         &self,
         _: Request<wire::pb::dispatcher::KeptLogs>,
     ) -> Result<Response<wire::pb::dispatcher::RemovedServices>, Status> {
-        Err(Status::unimplemented("Welcome has no limit for it"))
+        Err(Status::unimplemented("the fake executor keeps no logs"))
     }
 
     async fn publish_logs(
@@ -192,7 +192,7 @@ impl Manager {
                 reconnect_delay: Some(delay.into()),
                 reconnect_window: Some(delay.into()),
                 answers_heartbeats: false,
-                kept_logs_limit: 0,
+                kept_logs_limit: 1,
             }))
             .await;
         (session, hello)

@@ -13,6 +13,8 @@ use futures_util::stream::{self, BoxStream, StreamExt as _};
 use leader::pacing::{Agent, Swarm};
 use leader::{Input, SessionId};
 use model::assignment::{HeldAssignments, Inventory};
+use model::audit::object_name;
+use model::feature::refusal_below_floor;
 use model::node::Away;
 use model::{Feature, NodeDescription, NodeId};
 use std::sync::Arc;
@@ -96,6 +98,7 @@ impl Dispatcher for DispatcherService {
         } = timeout(HELLO_TIMEOUT, hello(&mut incoming))
             .await
             .map_err(|_| Status::deadline_exceeded("a session must start with Hello"))??;
+        self.admit_version(&node, &description)?;
         if epoch > self.epoch() {
             let text = "this node belongs to a later restore of the swarm than this manager";
             return Err(Status::failed_precondition(text));
@@ -282,6 +285,18 @@ fn invalid(error: wire::DecodeError) -> Status {
 }
 
 impl DispatcherService {
+    /// Refuses a node below the floor. The code is not `PermissionDenied`, at which it would remove its containers.
+    fn admit_version(&self, node: &NodeId, description: &NodeDescription) -> Result<(), Status> {
+        if !description.features.is_below_floor() {
+            self.doctor.forget_refusal(node);
+            return Ok(());
+        }
+        let host = object_name(&description.hostname);
+        let why = refusal_below_floor(&host, &object_name(&description.engine_version));
+        self.doctor.note_refusal(node, host, &why);
+        Err(Status::failed_precondition(why))
+    }
+
     /// Reads the agent's messages until either side closes the session.
     async fn serve(
         self,

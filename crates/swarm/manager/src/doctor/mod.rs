@@ -20,6 +20,7 @@ use leader::reboots::survey::Survey;
 use model::NodeId;
 use model::Timestamp;
 use model::doctor::Diagnosis;
+use model::doctor::Finding;
 use model::reboot::HostStatus;
 use pki::random;
 use problems::HostReport;
@@ -63,6 +64,8 @@ struct Inner {
     failing_routes: BTreeMap<SessionId, (NodeId, Vec<String>)>,
     silent: BTreeMap<SessionId, (NodeId, [Vec<NodeId>; 2])>,
     reboots: Arc<Survey>,
+    /// The nodes whose last session this manager has refused for their version.
+    refused: BTreeMap<NodeId, Finding>,
 }
 
 impl Doctor {
@@ -81,6 +84,33 @@ impl Doctor {
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
         isolation::lock(&self.inner)
+    }
+
+    /// Records why a node's session was refused. The node itself does not show that.
+    pub(crate) fn note_refusal(&self, node: &NodeId, host: String, why: &str) {
+        let finding = Finding {
+            severe: true,
+            check: "version".into(),
+            from: Vec::new(),
+            to: vec![host],
+            problem: why.into(),
+            remedy: format!("otherwise remove it with 'starling node rm --force {node}'"),
+        };
+        if self.lock().refused.insert(node.clone(), finding).is_none() {
+            tracing::error!(%node, "{why}");
+        }
+    }
+
+    pub(crate) fn forget_refusal(&self, node: &NodeId) {
+        self.lock().refused.remove(node);
+    }
+
+    /// The refusals of nodes that are still in the swarm.
+    fn refusals(&self) -> Vec<Finding> {
+        let mut refused = self.lock().refused.clone();
+        let view = self.machine.view();
+        refused.retain(|node, _| view.node(node).is_some());
+        refused.into_values().collect()
     }
 
     /// Examines the paths between all nodes that have a session. Returns `None` if this manager stops meanwhile.
@@ -130,6 +160,7 @@ impl Doctor {
         );
         self.lock().open = None;
         let mut diagnosis = diagnose(&plan, &answers);
+        diagnosis.findings.splice(..0, self.refusals());
         diagnosis.checked.extend(listed(&self.machine.view()));
         diagnosis.findings.extend(of_records.findings);
         (diagnosis.findings).extend(routes::hidden(&self.machine.view()));

@@ -3,6 +3,7 @@
 use super::ImageDirectory;
 use crate::auth::Authorizer;
 use crate::control::forward::not_leading;
+use crate::floor::admit_transfers;
 use consensus::Raft;
 use leader::images::{Holdings, NoSources, Orders, Source};
 use model::NodeId;
@@ -26,10 +27,11 @@ impl ImageDirectoryService {
     fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let node = self.authorizer.node(request)?;
         let leads = self.raft.leadership().borrow().is_leader;
-        match leads {
-            true => Ok(node),
-            false => Err(not_leading()),
+        if !leads {
+            return Err(not_leading());
         }
+        admit_transfers(&self.images.machine.view(), &node)?;
+        Ok(node)
     }
 
     async fn deposed(&self) {
@@ -134,6 +136,7 @@ impl pb::image_directory_server::ImageDirectory for ImageDirectoryService {
         self.caller(&request)?;
         let pb::Fetcher { node, id } = request.into_inner();
         let node = NodeId::from(node);
+        admit_transfers(&self.images.machine.view(), &node)?;
         let granted = (self.images).with(|it, view, orders| it.may_fetch(view, orders, &node, &id));
         Ok(Response::new(pb::Permission { granted }))
     }

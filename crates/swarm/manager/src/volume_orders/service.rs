@@ -42,10 +42,11 @@ impl VolumeService {
     pub(crate) fn caller<T>(&self, request: &Request<T>) -> Result<NodeId, Status> {
         let node = self.authorizer.node(request)?;
         let leads = self.here.raft.leadership().borrow().is_leader;
-        match leads {
-            true => Ok(node),
-            false => Err(not_leading()),
+        if !leads {
+            return Err(not_leading());
         }
+        crate::floor::admit_transfers(&self.here.machine.view(), &node)?;
+        Ok(node)
     }
 
     /// Begins a new call of the node, and ends its previous one.

@@ -62,6 +62,11 @@ async fn connect_to_ca(
     parsed
         .check_root(&root.cert_pem)
         .map_err(SwarmError::Refused)?;
+    // Only a manager below the floor names no cluster.
+    if root.cluster.is_empty() {
+        let why = model::feature::refusal_below_floor(remote, "");
+        return Err(SwarmError::Refused(why));
+    }
     // From here on, the server must have a certificate signed by this root or by its successor.
     let root_pem = roots::follow(
         &root.cert_pem,

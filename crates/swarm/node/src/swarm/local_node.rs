@@ -253,6 +253,10 @@ impl LocalNode {
             let joined = async {
                 let channel = self.connector.join_channel(manager).await;
                 let channel = channel.map_err(SwarmError::refused)?;
+                if manager::is_below_floor(channel.clone()).await? {
+                    let why = model::feature::refusal_below_floor(manager, "");
+                    return Err(SwarmError::Refused(why));
+                }
                 let mut request = tonic::Request::new(request.clone());
                 request.set_timeout(JOIN_TIMEOUT);
                 manager::membership_client(channel).join(request).await?;

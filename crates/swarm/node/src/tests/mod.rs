@@ -43,11 +43,11 @@ impl TestNode {
         TestNode { swarm, dir }
     }
 
-    /// A node that is held at 0.6.0 until it is restarted.
+    /// A node that is held at the previous release until it is restarted.
     async fn held() -> TestNode {
         let dir = tempfile::tempdir().unwrap();
         let mut config = config(&dir);
-        config.hold = crate::swarm::Hold::open(dir.path(), model::feature::Release::V0_6);
+        config.hold = crate::swarm::Hold::open(dir.path(), model::feature::Release::OLDEST_HOLD);
         let swarm = Swarm::open(config).await;
         TestNode { swarm, dir }
     }
