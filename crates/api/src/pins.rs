@@ -6,7 +6,7 @@ use crate::{Api, ApiError, scope};
 use api_types::starling::Difference;
 use api_types::swarm_images::{IMAGE_ID, ImageNote};
 use images::{ImageRecord, Reference};
-use model::control::{ControlError, Found, Query, Selector};
+use model::control::{Query, Selector};
 use model::image::{ImagePin, SHARE_LABEL};
 use model::reason::ImageReason;
 use model::task::Platform;
@@ -96,22 +96,13 @@ impl Local {
             && let Some(pin) = &local.pin
             && let Some(project) = image.config.labels.get(PROJECT_LABEL)
         {
-            let found = query(api, Query::Images(Some(pin.id.clone()))).await?;
-            let images = found.map(|it| it.images).unwrap_or_default();
+            let wanted = Query::Images(Some(pin.id.clone()));
+            let images = api.swarm.query(wanted).await?.images;
             let prefix = format!("{project}_");
             let mut services = images.iter().flat_map(|it| &it.services);
             local.stack = (services.any(|it| it.starts_with(&prefix))).then(|| project.clone());
         }
         Ok(Some(local))
-    }
-}
-
-/// Returns `None` if a manager is too old for the query.
-async fn query(api: &Api, query: Query) -> Result<Option<Found>, ApiError> {
-    match api.swarm.query(query).await {
-        Ok(found) => Ok(Some(found)),
-        Err(ControlError::FailedPrecondition(_) | ControlError::Unimplemented(_)) => Ok(None),
-        Err(error) => Err(error.into()),
     }
 }
 
@@ -128,8 +119,8 @@ async fn sibling(
     let Some(stack) = model::stack::of(&spec.labels) else {
         return Ok(None);
     };
-    let found = query(api, Query::Stack(stack.into())).await?;
-    let services = found.into_iter().flat_map(|it| it.services);
+    let found = api.swarm.query(Query::Stack(stack.into())).await?;
+    let services = found.services.into_iter();
     let pinned = services.filter(|it| it.spec.task.image_pin.is_some() && has_tag(it, tag));
     Ok(pinned.max_by_key(|it| it.image_chosen_at()))
 }
@@ -143,21 +134,12 @@ async fn of_other_service(
     if id.is_empty() {
         return Ok(None);
     }
-    let is_needed = match scope::is_deployer(&api.actor) {
-        // An older leader would remove the pin.
-        true => {
-            let nodes = api.swarm.query(Query::Nodes(Selector::All)).await?.nodes;
-            let mut managers = nodes
-                .iter()
-                .filter(|it| it.node.spec.role == model::Role::Manager);
-            managers.all(|it| it.node.has(model::Feature::Releases))
-        }
-        false => !api
-            .images
+    let is_local = || {
+        api.images
             .inspect(id)
-            .is_ok_and(|it| Local::of(&it, tag).pin.is_some()),
+            .is_ok_and(|it| Local::of(&it, tag).pin.is_some())
     };
-    if !is_needed {
+    if !scope::is_deployer(&api.actor) && is_local() {
         return Ok(None);
     }
     let services = api
@@ -272,9 +254,9 @@ pub(crate) async fn settle(
         is_asked,
         is_in_stack,
     });
-    let (mut pin, passed_over) = if scope::is_deployer(&api.actor) && !api.actor.grant.builds {
+    let (pin, passed_over) = if scope::is_deployer(&api.actor) && !api.actor.grant.builds {
         if !built.is_empty() {
-            let why = "none of your services has this image, and you may not build, or a manager is older than 0.5.0: ask an admin";
+            let why = "none of your services has this image, and you may not build: ask an admin";
             return Err(access::denied(&api.actor, why).into());
         }
         decide(current.as_ref(), None)
@@ -303,22 +285,9 @@ pub(crate) async fn settle(
         decide(current.as_ref(), Local::find(api, &tag).await?)
     };
     let is_announced = is_asked || current.is_some();
-    let mut note = None;
-    if let Some(new) = pin
-        .clone()
-        .filter(|it| current.and_then(|it| it.pin) != Some(it))
-    {
-        // A deployer may not ask, and builds only if all managers know pins.
-        match api.actor.grant.builds
-            || query(api, Query::Images(Some(new.id.clone())))
-                .await?
-                .is_some()
-        {
-            true => note = is_announced.then(|| new_pin_note(&name, &new)),
-            // An older manager remains, so each node uses its own image of that name.
-            false => pin = None,
-        }
-    }
+    let note = (pin.as_ref())
+        .filter(|new| is_announced && current.and_then(|it| it.pin) != Some(*new))
+        .map(|new| new_pin_note(&name, new));
     Arc::make_mut(&mut spec.task).image_pin = pin;
     let replaces_tasks = service.is_some_and(|it| it.spec.task != spec.task);
     let (reason, message) = match passed_over {

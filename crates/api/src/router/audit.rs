@@ -230,11 +230,8 @@ pub(crate) async fn forwarded(
 
 async fn record_in_cluster(api: &Api, action: &str, object: &str) -> Result<(), ApiError> {
     let (action, object) = (action.into(), object_name(object));
-    match api.write(Write::Record { action, object }).await {
-        // There is no replicated log while older managers remain.
-        Ok(_) | Err(ControlError::FailedPrecondition(_)) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
+    api.write(Write::Record { action, object }).await?;
+    Ok(())
 }
 
 #[cfg(test)]

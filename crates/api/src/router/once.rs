@@ -98,10 +98,8 @@ async fn applied(
     is_repeat: bool,
 ) -> Result<Option<Written>, ControlError> {
     match swarm.applied(id).await {
-        // A first attempt also works outside a swarm, and with a leader that is too old to be asked.
-        Err(ControlError::NotManager(_) | ControlError::FailedPrecondition(_)) if !is_repeat => {
-            Ok(None)
-        }
+        // A first attempt also works outside a swarm.
+        Err(ControlError::NotManager(_)) if !is_repeat => Ok(None),
         found => found,
     }
 }

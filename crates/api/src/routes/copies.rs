@@ -11,7 +11,7 @@ use model::control::{Found, FoundNode, Query, Write};
 use model::problem::Problem;
 use model::volume::copies::{Doubt, Usage, VolumeCopy};
 use model::volume::moves::{Leftover, SPARE_LIFE};
-use model::{Claim, Feature, Mark, Node, NodeState};
+use model::{Claim, Mark, Node, NodeState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -183,7 +183,6 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
         // A claim that stays needs no new mark, so its tasks may keep running.
         (Some(claim), Some(copy)) if claim.mark.as_str() == copy.mark => claim.mark.clone(),
         (Some(claim), _) if claim.state == model::ClaimState::Adopted => claim.mark.clone(),
-        (Some(claim), None) if !node.has(Feature::Copies) => claim.mark.clone(),
         (_, Some(_)) => new_mark(&call.api),
         (_, None) if node.copies.named.iter().any(|it| it.has_data(volume)) => new_mark(&call.api),
         (_, None) => {

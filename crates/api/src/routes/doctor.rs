@@ -13,17 +13,9 @@ use problems::{Kind, reported_check};
 /// Route `swarm.doctor`: Looks for problems between the hosts, and adds those of `GET /swarm/problems`. It takes some seconds, and changes nothing.
 /// - Response 200 (`starling::Diagnosis`)
 pub(crate) async fn examine(call: Call) -> Result<Response<Body>, ApiError> {
-    let found = call.api.swarm.query(Query::Diagnosis).await;
-    let diagnosis = match found {
-        Ok(found) => found.diagnosis,
-        // The query has no arguments, so this error means that the leader does not know the query.
-        Err(ControlError::InvalidArgument(_)) => None,
-        Err(error) => return Err(error.into()),
-    };
-    let mut diagnosis = diagnosis.ok_or_else(|| {
-        let text = "the leader's version of Starling is older and cannot examine hosts: upgrade all managers";
-        ControlError::Unimplemented(text.into())
-    })?;
+    let found = call.api.swarm.query(Query::Diagnosis).await?;
+    let missing = || ControlError::Unavailable("the leader has sent no diagnosis".into());
+    let mut diagnosis = found.diagnosis.ok_or_else(missing)?;
     let mut all = Vec::new();
     match costly_templates(&call.api).await {
         Ok(found) => all.extend(found),

@@ -6,11 +6,8 @@ use crate::body::{self, Body};
 use crate::router::Call;
 use api_types::starling::{MoveBegun, VolumeMove};
 use http::{Response, StatusCode};
-use model::control::{ControlError, Query, Write};
+use model::control::{Query, Write};
 use model::volume::moves::Move;
-
-/// The warning for a move that could not be checked in advance, because an older leader refuses its dry run.
-const NOT_ASKED: &str = "WARNING: it is unknown whether its services can start there: the leader runs an older version of starling";
 
 /// Route `volume.move`: Starts to move a claimed volume. Follow it in the claim's `Move` in `GET /volumes?claims=1`.
 /// - Query `node` (`String`): The new host. Without it, the scheduler chooses one.
@@ -33,8 +30,7 @@ pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, Ap
     let plan = Query::Plan(call.api.actor.clone(), Box::new(write.clone()));
     let warnings = match call.api.swarm.query(plan).await {
         Ok(found) => found.plan.unwrap_or_default().notes,
-        Err(ControlError::InvalidArgument(_)) => vec![NOT_ASKED.into()],
-        // Any other error is reported by the write below, which fails in the same way.
+        // An error is reported by the write below, which fails in the same way.
         Err(_) => Vec::new(),
     };
     call.api.write(write).await?;

@@ -4,7 +4,7 @@ use super::nodes;
 use crate::body::{self, Body, RequestBody};
 use crate::hijack::{LINGER, pass_output};
 use crate::router::Call;
-use crate::{Api, ApiError, query, scope, version};
+use crate::{Api, ApiError, query, scope};
 use futures_util::TryStreamExt;
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, StreamBody};
@@ -12,8 +12,8 @@ use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use model::NodeId;
 use model::control::ControlError;
-use model::{Feature, NodeId};
 use std::io;
 use tokio::io::{AsyncWriteExt, copy, sink, split};
 use tokio::time::timeout;
@@ -55,11 +55,6 @@ pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     let node = nodes::find(api, &target.node).await?.node;
     let mut headers = call.headers;
     let body = scope::exec::admit(api, &node.id, &target.uri, &mut headers, call.body).await?;
-    let is_port = crate::router::forwards_port(call.method.as_str(), &target.uri);
-    if is_port && !node.has(Feature::PortForwards) {
-        let text = node.refusal_as_outdated(Feature::PortForwards.name());
-        return Err(ApiError::new(StatusCode::CONFLICT, text));
-    }
     crate::router::audit::forwarded(api, &node.id, &call.method, &target.uri).await?;
     let mut request = Request::new(body);
     *request.method_mut() = call.method;

@@ -11,9 +11,8 @@ use api_types::starling::VolumeReinstated;
 use http::{Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use model::control::{Query, Selector, TaskSelector};
-use model::feature::Outdated;
 use model::validate::is_volume_name;
-use model::{Claim, Feature, Node, constraint};
+use model::{Claim, Node, constraint};
 
 /// The bytes that are read of a node's answer, which has one volume's name.
 const MAX_ANSWER_BYTES: usize = 4096;
@@ -39,7 +38,7 @@ pub(crate) async fn reinstate(mut call: Call, name: &str) -> Result<Response<Bod
     let is_dry_run = call.query.boolean("dryRun")?;
     let is_forwarded = matches!(call.peer, Peer::Manager { .. });
     if !is_forwarded && call.api.swarm.local().state != LocalState::Inactive {
-        admit(&call, name, copy != name).await?;
+        admit(&call, name).await?;
     } else if is_dry_run {
         call.engine()?.check_volume_idle(name)?;
     }
@@ -98,7 +97,7 @@ async fn retired_by(answer: Body) -> Option<String> {
 }
 
 /// Refuses a request before the node renames its volumes, if it would fail afterwards or leave the tasks without a node.
-async fn admit(call: &Call, name: &str, is_renamed: bool) -> Result<(), ApiError> {
+async fn admit(call: &Call, name: &str) -> Result<(), ApiError> {
     let refuse = |why: String| Err(ApiError::new(StatusCode::CONFLICT, why));
     let named = call.query.get("node");
     if named.is_empty() || call.query.flag("noClaim") {
@@ -108,12 +107,6 @@ async fn admit(call: &Call, name: &str, is_renamed: bool) -> Result<(), ApiError
     }
     let node = nodes::find(&call.api, named).await?.node;
     let host = node.hostname();
-    if is_renamed && !node.has(Feature::Reinstatement) {
-        return refuse(format!(
-            "{}, or replace the data with 'starling volume backup restore' or 'starling volume import'",
-            Outdated::Node(host).refusal(Feature::Reinstatement.name())
-        ));
-    }
     let found = call.api.swarm.query(Query::Claims).await?;
     let claim = copies::claim_of(&found, name);
     if let Some(claim) = claim {

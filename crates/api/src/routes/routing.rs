@@ -17,16 +17,7 @@ use model::routing::{RouteStatus, RoutingWrite};
 
 /// The routes that the caller may see.
 async fn visible(api: &Api) -> Result<Vec<RouteStatus>, ApiError> {
-    match api.swarm.query(Query::Routes).await {
-        Ok(found) => Ok(found.routes),
-        // The query has no arguments, so this error means that the leader does not know the query.
-        Err(ControlError::InvalidArgument(_)) => {
-            let text =
-                "the leader's version of Starling is older and has no routes: upgrade all managers";
-            Err(ControlError::Unimplemented(text.into()).into())
-        }
-        Err(error) => Err(error.into()),
-    }
+    Ok(api.swarm.query(Query::Routes).await?.routes)
 }
 
 /// Requests a change, and responds with `status`.

@@ -76,27 +76,7 @@ async fn count(
     services: &[Arc<Service>],
 ) -> Result<BTreeMap<ServiceId, Replicas>, ApiError> {
     let ids = services.iter().map(|s| s.id.clone()).collect();
-    let found = call.api.swarm.query(Query::Replicas(ids)).await?;
-    if !found.replicas.is_empty() {
-        return Ok(found.replicas);
-    }
-    // An older leader has sent the tasks.
-    let nodes = call.api.swarm.query(Query::Nodes(Selector::All)).await?;
-    let nodes = nodes.nodes.iter().map(|found| &found.node);
-    let states: BTreeMap<_, _> = nodes.map(|node| (&node.id, node.status.state)).collect();
-    let mut by_service: BTreeMap<&ServiceId, Vec<Arc<Task>>> = BTreeMap::new();
-    for task in found.tasks.iter().map(|found| &found.task) {
-        by_service
-            .entry(&task.service)
-            .or_default()
-            .push(Arc::clone(task));
-    }
-    let count = |service: &Arc<Service>| {
-        let tasks = by_service.get(&service.id).map_or(&[][..], Vec::as_slice);
-        let replicas = Replicas::of(service, tasks, |node| states.get(node).copied());
-        (service.id.clone(), replicas)
-    };
-    Ok(services.iter().map(count).collect())
+    Ok(call.api.swarm.query(Query::Replicas(ids)).await?.replicas)
 }
 
 /// Route `service.inspect`: Returns a service.

@@ -6,7 +6,7 @@ use model::container::MountKind;
 use model::control::{Query, Selector, TaskSelector};
 use model::secret_or_config::SecretOrConfigKind;
 use model::stack::host_name;
-use model::{Feature, Node, ServiceSpec};
+use model::{Node, ServiceSpec};
 use notation::mounts::{MIGRATED_HOST_NAME, migration_record};
 
 /// Those of the stack's services, then those of its earlier revisions, and then those from before `migrate`.
@@ -14,10 +14,7 @@ pub(super) async fn of(
     api: &Api,
     stack: &str,
     nodes: &[&Node],
-) -> Result<Option<Vec<StackHostName>>, ApiError> {
-    if !nodes.iter().all(|node| node.has(Feature::AsUnderCompose)) {
-        return Ok(None);
-    }
+) -> Result<Vec<StackHostName>, ApiError> {
     let swarm = &api.swarm;
     let found = swarm.query(Query::Stack(stack.into())).await?;
     let single = (found.services.iter()).filter(|it| host_name::can_be_kept(&it.spec));
@@ -53,7 +50,7 @@ pub(super) async fn of(
                 }),
         );
     }
-    Ok(Some(all))
+    Ok(all)
 }
 
 fn add(all: &mut Vec<StackHostName>, spec: &ServiceSpec, name: Option<String>) {

@@ -12,7 +12,7 @@ use model::control::{Query, Selector};
 use model::stack::{Stack, StackCause, StackRevision};
 use model::volume::copies::MAX_COPIES;
 use model::volume::standby::MAX_SYNC_VOLUMES;
-use model::{Availability, Claim, Feature, Node, NodeState};
+use model::{Availability, Claim, Node, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
@@ -53,9 +53,7 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
     let mut times = Vec::from_iter(times.into_iter().flatten());
     times.sort_unstable();
     let median = times.get(times.len() / 2).copied().unwrap_or_default();
-    let outdated = nodes.iter().find(|node| !node.has(Feature::ProjectFiles));
-    let keeps_records = nodes.iter().all(|node| node.has(Feature::StackRecords));
-    let history = match keeps_records && may_see {
+    let history = match may_see {
         true => api.swarm.query(Query::Stack(stack.into())).await?.stack,
         false => None,
     };
@@ -68,22 +66,23 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
     let stretch = own
         .filter_map(|it| it.backups.as_ref()?.stretch())
         .max_by_key(|it| it.every);
+    // The client of 0.7.0 takes a flag that is missing for a swarm that is too old.
     Ok(json(&StackProtection {
-        has_auto_backups: nodes.iter().all(|node| node.has(Feature::AutoBackups)),
+        has_auto_backups: true,
         backups_every: stretch.map_or(0, |it| {
             i64::try_from(it.every.as_nanos()).unwrap_or(i64::MAX)
         }),
         backups_stretched_by: stretch.map(|it| it.by.name().into()).unwrap_or_default(),
         data: may_see.then(|| data_of(stack, asked.collect(), is_admin, &nodes, &claims)),
-        keeps_records,
+        keeps_records: true,
         record: history.as_deref().and_then(record_of),
         has_claims: cluster.spec.volume_claims,
         has_backups: cluster.volume_backups.destination.is_some(),
-        outdated: outdated.map(|it| it.hostname().into()).unwrap_or_default(),
-        keeps_together: nodes.iter().all(|node| node.has(Feature::OneHost)),
+        outdated: String::new(),
+        keeps_together: true,
         hosts: active.len() as u64,
         sync_room: sync_room(&active, &claims),
-        host_names,
+        host_names: Some(host_names),
         round_trip: i64::try_from(median.as_nanos()).unwrap_or(i64::MAX),
         volumes: volumes.into_iter().cloned().collect(),
     }))

@@ -11,7 +11,7 @@ use http::{Response, StatusCode};
 use model::control::{Found, Query, Selector};
 use model::stack::{RestoredVolume, Stack, StackRestore};
 use model::volume::moves::retired_name;
-use model::{Feature, NodeState, Timestamp};
+use model::{NodeState, Timestamp};
 
 /// The hexadecimal digits of a backup's full ID.
 const ID_DIGITS: usize = 64;
@@ -129,14 +129,8 @@ fn undone(last: &StackRestore, found: &Found, force: bool) -> Result<StackRestor
 /// - Query `dryRun` (`bool`): Only checks the request.
 /// - Body (`stack_restore::StackRestoreRequest`)
 /// - Response 200 (`stack_restore::StackRestore`)
-/// - Response 501 (`ErrorResponse`): A node runs an older version.
 pub(crate) async fn begin(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let (api, is_dry_run) = (&call.api, call.query.boolean("dryRun")?);
-    let nodes = api.swarm.query(Query::Nodes(Selector::All)).await?.nodes;
-    if let Some(old) = nodes.iter().find(|it| !it.node.has(Feature::StackRestores)) {
-        let text = old.node.refusal_as_outdated(Feature::StackRestores.name());
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text));
-    }
     if name.len() > model::validate::MAX_NAME_LEN {
         return Err(ApiError::bad_request(
             "that is too long for the name of a stack",

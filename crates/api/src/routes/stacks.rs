@@ -42,7 +42,6 @@ pub(crate) fn write(name: &str, after: u64, action: StackAction) -> Write {
 /// Route `stack.history`: Lists the last ten revisions of a stack, oldest first.
 /// - Query `last` (`u64`): Lists only this many, without differences.
 /// - Response 200 (`stack::StackHistory`)
-/// - Response 501 (`ErrorResponse`): A manager runs an older version.
 pub(crate) async fn history(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let last = call.query.number("last")?;
     let (stack, services) = find(&call.api, name).await?;
@@ -99,7 +98,7 @@ fn spec_of(
 /// - Query `whatIf` (`bool`): With `dryRun`, also predicts whether the loss of a host would do more harm afterwards.
 /// - Body (`stack::StackDeployRequest`)
 /// - Response 200 (`stack::StackDeployResponse`)
-/// - Response 501 (`ErrorResponse`): A manager runs an older version, or the stack is too large for a revision.
+/// - Response 501 (`ErrorResponse`): The stack is too large for a revision.
 pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let dry_run = call.query.boolean("dryRun")?;
     let (resolves, version) = (

@@ -14,16 +14,16 @@ use model::control::{Found, Query, Selector, TaskSelector, Write};
 use model::service::SAVING_LIMIT;
 use model::volume::backup::MAX_PAUSE;
 use model::volume::copies::{VolumeCopy, chain, chain_after};
-use model::{Claim, Feature, Mark, Node, NodeState, volume::restore};
+use model::{Claim, Mark, Node, NodeState, volume::restore};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 /// The header in which a manager tells a node the mark of the volume's claim.
 const MARK_HEADER: &str = "starling-claim";
-/// The header with the earlier marks that the claim's mark succeeds, separated by spaces. Nodes up to 0.3.0 ignore it.
+/// The header with the earlier marks that the claim's mark succeeds, separated by spaces.
 const CHAIN_HEADER: &str = "starling-chain";
-/// The header that tells a node that the volume was claimed on another node until now. Nodes up to 0.4.0 ignore it.
+/// The header that tells a node that the volume was claimed on another node until now.
 const ARRIVES_HEADER: &str = "starling-claim-arrives";
 
 /// How long an export waits for writers that are stopping. It covers the longest stop without a written grace period,
@@ -335,16 +335,8 @@ impl Import {
             replace: to.claim.is_some(),
         };
         self.api.write(claim).await.map_err(|error| {
-            // While a manager or that node runs 0.3.0, the node's copies are not reported, so `volume use` could not choose
-            // this one.
-            let remedy = match to.node.copies.is_reported {
-                true => format!("then run 'starling volume use {name} {host}'"),
-                false => format!(
-                    "stop its services, run 'starling volume release {name}' if it has a claim, and import it again with --force"
-                ),
-            };
             conflict(format!(
-                "volume {name} was imported on {host}, but not claimed: {error}; {remedy}"
+                "volume {name} was imported on {host}, but not claimed: {error}; then run 'starling volume use {name} {host}'"
             ))
         })?;
         Ok(self.answer)
@@ -392,12 +384,6 @@ async fn objection_to_claim(api: &Api, name: &str) -> Result<Option<String>, Api
 
 /// Sends the request to the same route of a node.
 pub(super) async fn forward(call: Call, node: &Node) -> Result<Response<Body>, ApiError> {
-    let host = node.hostname();
-    if !node.has(Feature::VolumeArchives) {
-        return Err(conflict(format!(
-            "node {host} runs a version of starling that cannot export or import volumes: upgrade it first"
-        )));
-    }
     let mut request = Request::new(node_engine::streamed(call.body));
     *request.method_mut() = call.method;
     *request.uri_mut() = call.uri;

@@ -7,8 +7,6 @@ use serde_json::{Value, json};
 #[tokio::test]
 async fn findings_are_returned_as_json_with_remedies() {
     let (server, fake) = start();
-    let response = server.get("/swarm/doctor").await.expect(501);
-    assert!(response.message().contains("upgrade all managers"));
     let finding = |severe: bool| Finding {
         severe,
         check: "tunnels".into(),

@@ -430,8 +430,18 @@ impl FakeState {
             Query::Replicas(_) if !self.replicas.is_empty() => {
                 found.replicas.clone_from(&self.replicas);
             }
-            // This and the narrower selectors of tasks are answered as a leader of 0.2.0 does.
-            Query::Replicas(_) => found.tasks.clone_from(&self.tasks),
+            Query::Replicas(ids) => {
+                for service in self.services.iter().filter(|it| ids.contains(&it.id)) {
+                    let tasks = self.tasks.iter().map(|it| Arc::clone(&it.task));
+                    let tasks = Vec::from_iter(tasks.filter(|it| it.service == service.id));
+                    let state = |id: &model::NodeId| {
+                        let node = self.nodes.iter().find(|it| it.node.id == *id);
+                        node.map(|it| it.node.status.state)
+                    };
+                    let counts = model::replicas::Replicas::of(service, &tasks, state);
+                    found.replicas.insert(service.id.clone(), counts);
+                }
+            }
             Query::Tasks(wanted) => {
                 let all = self.tasks.iter();
                 found.tasks = match wanted {

@@ -2,7 +2,7 @@
 
 use crate::fake::NOW;
 use model::volume::moves::{Move, Phase};
-use model::{Claim, ClaimState, Feature, Timestamp};
+use model::{Claim, ClaimState, Timestamp};
 use std::sync::Arc;
 
 #[tokio::test]
@@ -11,9 +11,7 @@ async fn a_volume_gets_no_archive_until_its_move_has_ended() {
     let mut claim = {
         let mut state = fake.state();
         state.node_answer = Some("{}".into());
-        let beta = Arc::make_mut(&mut state.nodes[1].node);
-        let description = beta.description.as_mut().expect("a description");
-        description.features = [Feature::VolumeArchives].into_iter().collect();
+        let beta = &state.nodes[1].node;
         Claim::with_mark("data".into(), "t1".into(), "db", beta, ClaimState::Marked)
     };
     for (phase, status, archives) in [(Phase::Finishing, 409, 0), (Phase::Failed, 200, 1)] {

@@ -8,7 +8,7 @@ use model::control::Write;
 use model::route::Route;
 use model::routing::{RouteCounters, RouteStatus, RoutingWrite};
 use model::site_certificate::{AcmeAccount, CertificateSource, CertificateStatus, PrivateKey};
-use model::{Cluster, Feature, NodeId, NodeState, Timestamp};
+use model::{Cluster, NodeId, NodeState, Timestamp};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -41,10 +41,6 @@ pub(crate) fn start(role: UserRole) -> (Server, Fake) {
         }),
     };
     fake.state().routes = vec![route("bank"), route("shop")];
-    for found in &mut fake.state().nodes {
-        let description = Arc::make_mut(&mut found.node).description.as_mut().unwrap();
-        description.features = description.features.with(Feature::Routes, true);
-    }
     (Server::start(api, directory), fake)
 }
 

@@ -8,12 +8,11 @@ use futures_util::stream;
 use http::StatusCode;
 use model::actor::UserRole;
 use model::control::Write;
-use model::feature::Release;
 use model::volume::backup::{
     Access, ClaimBackups, Departure, Destination, Failure, KeyBytes, Location, Progress,
     StoredBackup, VolumeBackupChange,
 };
-use model::{Claim, ClaimState, Feature, NodeState, Timestamp};
+use model::{Claim, ClaimState, NodeState, Timestamp};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -203,9 +202,7 @@ async fn swarm() -> (Server, Fake) {
     let mut state = fake.state();
     let cluster = Arc::make_mut(state.cluster.as_mut().expect("a cluster"));
     cluster.volume_backups.destination = Some(*destination);
-    let beta = Arc::make_mut(&mut state.nodes[1].node);
-    let description = beta.description.as_mut().expect("a description");
-    description.features = [Feature::VolumeBackups].into_iter().collect();
+    let beta = &state.nodes[1].node;
     let claim = Claim::with_mark("data".into(), "t1".into(), "db", beta, ClaimState::Marked);
     state.claims.push(Arc::new(claim));
     state.backups.opened.clear();
@@ -552,31 +549,23 @@ async fn the_key_of_the_state_reaches_only_the_log() {
 }
 
 #[tokio::test]
-async fn older_nodes_and_clones_rule_out_holds_removals_and_a_new_passphrase() {
+async fn a_clone_rules_out_holds_removals_and_a_new_passphrase() {
     let (server, fake) = swarm().await;
-    for why in ["upgrade", "clone"] {
-        for path in [
-            "data/hold?ids=ab12ab12",
-            "data/removal?ids=ab12ab12",
-            "passphrase",
-        ] {
-            let answer = server
-                .post(
-                    &format!("/volume-backups/{path}"),
-                    json!({"Passphrase": "sixteen letters."}),
-                )
-                .await;
-            let text = answer.expect(409).text();
-            assert!(text.contains(why), "{text}");
-        }
+    {
         let mut state = fake.state();
         let cluster = Arc::make_mut(state.cluster.as_mut().expect("a cluster"));
-        cluster
-            .volume_backups
-            .destination
-            .as_mut()
-            .expect("a destination")
-            .paused = true;
+        let destination = cluster.volume_backups.destination.as_mut();
+        destination.expect("a destination").paused = true;
+    }
+    for path in [
+        "data/hold?ids=ab12ab12",
+        "data/removal?ids=ab12ab12",
+        "passphrase",
+    ] {
+        let body = json!({"Passphrase": "sixteen letters."});
+        let answer = server.post(&format!("/volume-backups/{path}"), body).await;
+        let text = answer.expect(409).text();
+        assert!(text.contains("clone"), "{text}");
     }
     for path in ["data/removal", "data/removal?ids=ab12", "passphrase"] {
         server
@@ -589,8 +578,8 @@ async fn older_nodes_and_clones_rule_out_holds_removals_and_a_new_passphrase() {
     }
 }
 
-/// As [`swarm`], with two backups of the claim, and nodes of this release.
-async fn with_history(release: Release) -> (Server, Fake) {
+/// As [`swarm`], with two backups of the claim.
+async fn with_history() -> (Server, Fake) {
     let (server, fake) = swarm().await;
     let mut state = fake.state();
     state.backups.later = Vec::from(["old", "new"].map(|id| StoredBackup {
@@ -598,21 +587,15 @@ async fn with_history(release: Release) -> (Server, Fake) {
         lineage: "t1".into(),
         ..StoredBackup::default()
     }));
-    let beta = Arc::make_mut(&mut state.nodes[1].node);
-    beta.description.as_mut().expect("a description").features = release.features();
     state.node_answer = Some(r#"{"Backup":{"ID":"old"},"Done":true}"#.into());
     drop(state);
     (server, fake)
 }
 
 #[tokio::test]
-async fn a_manager_keeps_the_history_for_an_older_node_and_a_clone_writes_none() {
-    for (release, is_clone, by_node, by_manager) in [
-        (Release::CURRENT, false, true, &[][..]),
-        (Release::V0_5, false, true, &["hold new", "record old"][..]),
-        (Release::V0_5, true, false, &[][..]),
-    ] {
-        let (server, fake) = with_history(release).await;
+async fn the_node_keeps_the_history_of_a_restore_unless_the_swarm_is_a_clone() {
+    for is_clone in [false, true] {
+        let (server, fake) = with_history().await;
         let mut cluster = fake.state().cluster.clone().expect("a cluster");
         let destination = Arc::make_mut(&mut cluster)
             .volume_backups
@@ -624,12 +607,9 @@ async fn a_manager_keeps_the_history_for_an_older_node_and_a_clone_writes_none()
         let last = last_line(server.post(path, json!({})).await);
         let (_, sent) = fake.state().node_requests.remove(0);
         let sent: Value = serde_json::from_slice(&sent).expect("JSON");
-        assert_eq!(sent["KeepsHistory"] == true, by_node);
-        assert_eq!(fake.state().backups.written, by_manager);
-        assert_eq!(
-            last.to_string().contains("leaves behind backup new"),
-            !by_manager.is_empty()
-        );
+        assert_eq!(sent["KeepsHistory"] == true, !is_clone);
+        assert!(fake.state().backups.written.is_empty());
+        assert!(!last.to_string().contains("leaves behind"), "{last}");
     }
 }
 
@@ -643,7 +623,7 @@ async fn a_switch_to_a_copy_holds_the_later_backups_or_says_that_it_cannot() {
         ),
         (true, "are not held", &["record old"][..]),
     ] {
-        let (server, fake) = with_history(Release::CURRENT).await;
+        let (server, fake) = with_history().await;
         fake.state().backups.is_read_only = is_read_only;
         let path = "/volumes/data/reinstate?node=beta&copy=data.retired-1&backup=old";
         server

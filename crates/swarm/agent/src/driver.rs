@@ -99,8 +99,7 @@ impl AgentHandle {
         if what != Leave::Daemon {
             return;
         }
-        let over =
-            |status: &AgentStatus| status.left || status.leader.is_none() || !status.hears_leave;
+        let over = |status: &AgentStatus| status.left || status.leader.is_none();
         if tokio::time::timeout(LEAVE_TIMEOUT, status.wait_for(over))
             .await
             .is_err()

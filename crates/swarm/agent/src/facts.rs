@@ -31,12 +31,6 @@ impl Receiver {
         self.held.as_ref().is_some_and(|it| it.index > 0)
     }
 
-    /// Takes a message from a leader up to 0.3.
-    pub(crate) fn take_plain(&mut self, facts: pb::Facts) -> io::Result<Option<Facts>> {
-        self.held = None;
-        facts.try_into().map(Some).map_err(io::Error::other)
-    }
-
     /// Returns a change once its last part has arrived. `known` has the host's facts.
     pub(crate) fn take(
         &mut self,
@@ -150,9 +144,8 @@ mod tests {
     }
 
     #[test]
-    fn no_session_resumes_after_an_older_leader_or_a_damaged_message() {
-        let [mut older, mut damaged] = [(); 2].map(|()| Receiver::new(held(1, &[("a", 1)])));
-        older.take_plain(pb::Facts::default()).unwrap();
+    fn no_session_resumes_after_a_damaged_message() {
+        let mut damaged = Receiver::new(held(1, &[("a", 1)]));
         let message = |chunks| pb::FactBatches {
             chunks,
             end: Some(pb::BatchesEnd {
@@ -165,9 +158,6 @@ mod tests {
             .unwrap_err();
         let later = damaged.take(message(Vec::new()), &|| None).unwrap();
         assert_eq!(later.unwrap().index, 0);
-        assert_eq!(
-            [older.into_held(), damaged.into_held()],
-            [held(0, &[]), held(0, &[])]
-        );
+        assert_eq!(damaged.into_held(), held(0, &[]));
     }
 }

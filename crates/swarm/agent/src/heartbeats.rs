@@ -3,12 +3,10 @@
 //! The pings of HTTP/2 would do the latter, but their interval is fixed when the connection opens, whereas the period
 //! follows the size of the swarm. A heartbeat that asks for an answer also saves a message.
 
-use crate::session::{self, Heard, message};
+use crate::session::{Heard, message};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
-use tonic::Code;
-use tonic::transport::Channel;
 use wire::pb::dispatcher as pb;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
 
@@ -23,8 +21,6 @@ pub(crate) struct Heartbeats {
     pub(crate) outbound: mpsc::Sender<pb::ToManager>,
     pub(crate) period: watch::Receiver<Duration>,
     pub(crate) heard: Heard,
-    /// The channel to a leader that does not answer heartbeats.
-    pub(crate) older_leader: Option<Channel>,
 }
 
 impl Heartbeats {
@@ -49,11 +45,6 @@ impl Heartbeats {
             if self.outbound.try_send(beat).is_err() {
                 return "the leader stopped reading";
             }
-            if let Some(channel) = &self.older_leader
-                && unanswered == ASK_AFTER
-            {
-                isolation::plain::spawn(call(channel.clone(), self.heard.clone()));
-            }
             self.pause(now).await;
         }
     }
@@ -67,18 +58,6 @@ impl Heartbeats {
                 Ok(()) = self.period.changed() => next = next.min(sent + *self.period.borrow()),
             }
         }
-    }
-}
-
-/// Managers up to 0.2.0 lack this call, so they answer it without any work.
-async fn call(channel: Channel, heard: Heard) {
-    let mut client = session::client(channel);
-    let answer = client.claimed_volumes(pb::WhichVolumes {}).await;
-    if answer
-        .err()
-        .is_none_or(|it| it.code() == Code::Unimplemented)
-    {
-        heard.note();
     }
 }
 
@@ -102,7 +81,6 @@ mod tests {
                 outbound,
                 period: period.subscribe(),
                 heard: heard.clone(),
-                older_leader: None,
             };
             tokio::spawn(heartbeats.run());
             Leader {

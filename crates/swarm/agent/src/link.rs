@@ -174,13 +174,11 @@ impl Link {
             heard,
         } = session;
         tracing::info!(leader = %addr, "session with the leader");
-        let older_leader = (!welcome.answers_heartbeats).then(|| channel.clone());
         let kept_logs = kept::report(&*self.executor, channel.clone(), welcome.kept_logs_limit);
         self.connector.note_session(Some((addr.clone(), channel)));
         let uplink = Uplink::new(Arc::clone(&self.connector), &addr);
         self.status.send_modify(|status| {
             status.leader = Some(addr.clone());
-            status.hears_leave = welcome.hears_leave;
             status.epoch = welcome.epoch;
             status.error.clear();
             status.refused = false;
@@ -215,7 +213,6 @@ impl Link {
             outbound,
             period: asked.period.subscribe(),
             heard,
-            older_leader,
         };
         let listen = async {
             if self.events.send(up).await.is_err() {
@@ -310,10 +307,6 @@ impl Link {
                 return None;
             }
             ToAgent::Assignments(assignments) => Event::Assignments(assignments),
-            ToAgent::Facts(facts) => {
-                self.inform(asked.facts.take_plain(facts));
-                return None;
-            }
             ToAgent::FactBatches(mut part) => {
                 if !self.executor.reads_facts() {
                     part.chunks.clear();
@@ -339,7 +332,10 @@ impl Link {
                 self.status.send_modify(|status| status.left = true);
                 return Some((None, "the leader knows that this node shuts down"));
             }
-            ToAgent::Welcome(_) | ToAgent::NeedInventory(_) | ToAgent::Alive(_) => return None,
+            ToAgent::Welcome(_)
+            | ToAgent::Facts(_)
+            | ToAgent::NeedInventory(_)
+            | ToAgent::Alive(_) => return None,
         };
         // The receiver is only dropped at shutdown.
         let _ = self.events.send(event).await;

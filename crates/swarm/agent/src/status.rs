@@ -18,8 +18,6 @@ pub struct AgentStatus {
     pub role: Option<Role>,
     /// Whether managers have reported for several seconds that this node is no longer in the cluster.
     pub refused: bool,
-    /// Whether the leader acknowledges the announcement of a daemon shutdown.
-    pub(crate) hears_leave: bool,
     /// Whether the leader has committed the shutdown of this node's daemon.
     pub left: bool,
 }

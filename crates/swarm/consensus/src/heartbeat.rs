@@ -11,7 +11,7 @@ use openraft::ServerState;
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 use wire::raft as pb;
 
 use crate::codec;
@@ -34,8 +34,6 @@ pub(crate) enum Route {
     #[default]
     Closed,
     Stream(mpsc::Sender<pb::Beat>, Box<Streaming<pb::BeatReply>>),
-    /// The member's version has no such stream.
-    Calls,
 }
 
 /// Sends heartbeats while this member leads others. Runs until the node stops.
@@ -145,18 +143,12 @@ fn message(peer: &Peer, vote: Vote, needs_no_reply: bool) -> pb::Beat {
 
 async fn beat_one(peer: &Peer, route: &mut Route, vote: Vote, timeout: Duration) {
     let send = async {
-        if !matches!(route, Route::Calls) {
-            let sent = Instant::now();
-            match on_stream(peer, route, vote).await {
-                Ok(Some(reply)) => {
-                    peer.set_max_format(reply.reads);
-                    peer.set_applied(Some(reply.applied));
-                    peer.note_ack(vote.leader_id.term, sent);
-                    return true;
-                }
-                Err(status) if status.code() == Code::Unimplemented => *route = Route::Calls,
-                Ok(None) | Err(_) => {}
-            }
+        let sent = Instant::now();
+        if let Ok(Some(reply)) = on_stream(peer, route, vote).await {
+            peer.set_max_format(reply.reads);
+            peer.set_applied(Some(reply.applied));
+            peer.note_ack(vote.leader_id.term, sent);
+            return true;
         }
         peer.set_applied(None);
         let rpc = AppendEntriesRequest {
@@ -195,7 +187,7 @@ async fn on_stream(
             }
             (beats, replies)
         }
-        Route::Closed | Route::Calls => {
+        Route::Closed => {
             let (beats, queue) = mpsc::channel(1);
             beats.try_send(beat).expect("an empty queue has room");
             (beats, Box::new(Box::pin(open(peer, queue)).await?))

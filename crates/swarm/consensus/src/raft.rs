@@ -335,7 +335,7 @@ impl Raft {
     }
 
     /// The newest format of entries and snapshots that all members can read ([`Config::reads`]), as far as the
-    /// leader knows. It is 0 while any member has not reported its format, which old versions never do.
+    /// leader knows. It is 0 while any member has not reported its format.
     #[must_use]
     pub fn common_format(&self) -> watch::Receiver<u32> {
         self.handle.inner.common_format.subscribe()

@@ -2,6 +2,7 @@
 
 mod records;
 
+use crate::auth::Caller;
 use crate::control::forward::{self, status};
 use crate::control::{Failed, LEADER_WAIT, LeaderChannel, Route};
 use crate::dispatcher::Sessions;
@@ -48,6 +49,7 @@ impl Ca for CaService {
         &self,
         request: Request<pb::IssueRequest>,
     ) -> Result<Response<pb::IssueReply>, Status> {
+        let from = Caller::of(&request)?.addr().ip().to_canonical();
         let request = request.into_inner();
         // Check before forwarding, so that unauthenticated callers cannot keep the leader busy.
         let (role, _) = self.grant_of(&request.token).map_err(|e| status(&e))?;
@@ -56,6 +58,11 @@ impl Ca for CaService {
                 role: wire_role(role),
                 ..Default::default()
             }));
+        }
+        // Most releases below the floor send the same request as the floor's, and are refused at their first session.
+        if !request.reports {
+            let why = model::feature::refusal_below_floor(&from.to_string(), "");
+            return Err(Status::failed_precondition(why));
         }
         let request = &request;
         let attempt = |route| async move {
@@ -209,11 +216,6 @@ impl CaService {
         // Check again: the token may have been rotated on the leader.
         let (role, labels) = self.grant_of(&request.token)?;
         let cluster = self.cluster()?;
-        if cluster.trust.rotation.is_some() && !request.reports {
-            return Err(ControlError::FailedPrecondition(
-                "the CA is being rotated, and this node runs a version of starling that does not know CA rotation: upgrade it first".into(),
-            ));
-        }
         let key = requested_key(&request.csr_pem).map_err(unusable)?;
         let availability = model_availability(request.availability)?;
         // The ID is derived from the request, which is signed with a new key. A joining node that retries after a lost
@@ -222,9 +224,7 @@ impl CaService {
         let reply = self.sign(&cluster, &request.csr_pem, &node, role)?;
         let object = Node {
             copies: Default::default(),
-            certificate: request
-                .reports
-                .then(|| roots::current_record(&cluster, key)),
+            certificate: Some(roots::current_record(&cluster, key)),
             id: node.clone(),
             meta: Meta::default(),
             spec: NodeSpec {

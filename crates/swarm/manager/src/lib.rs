@@ -40,7 +40,6 @@ mod manager;
 mod membership;
 mod name_servers;
 mod notify;
-pub mod older;
 mod providers;
 mod reboot_requests;
 mod reboots;

@@ -494,7 +494,7 @@ impl Manager {
 
     /// The nodes that have no session with this manager, with the addresses that their last sessions came from.
     pub fn hosts_without_session(&self) -> Vec<(NodeId, std::net::IpAddr)> {
-        let connected = self.inner.sessions.all_capabilities();
+        let connected = self.inner.sessions.presence_ports();
         self.local(|view| {
             let absent = view.nodes().filter(|it| !connected.contains_key(&it.id));
             absent

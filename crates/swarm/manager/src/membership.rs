@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 use wire::pb::membership as pb;
 use wire::pb::membership::membership_server::Membership;
 
@@ -197,14 +197,10 @@ pub async fn change_address_at(
 }
 
 async fn send_address(channel: Channel, request: pb::ChangeAddressRequest) -> Result<(), Failed> {
-    match forward::membership(channel).change_address(request).await {
-        Ok(_) => Ok(()),
-        Err(status) if status.code() == Code::Unimplemented => {
-            let text = "changing the address of a manager needs starling 0.3.0 or later on all managers: upgrade them first";
-            Err(Failed::Final(ControlError::FailedPrecondition(text.into())))
-        }
-        Err(status) => Err(forward::classify_status(&status)),
-    }
+    let reply = forward::membership(channel).change_address(request).await;
+    reply
+        .map(drop)
+        .map_err(|status| forward::classify_status(&status))
 }
 
 /// Rejects a forwarded call that reached a follower, so that it is not forwarded twice.

@@ -7,10 +7,9 @@ use futures_util::FutureExt;
 use futures_util::future::{join, join_all};
 use leader::reboots::{self, Action, Facts};
 use leader::starts::Scope;
+use model::NodeId;
 use model::control::{ControlError, Found};
-use model::feature::Outdated;
 use model::reboot::{HostStatus, Order, Selection, Step};
-use model::{Feature, NodeId};
 use pki::random::OsIds;
 use std::time::{Duration, Instant};
 use store::Store;
@@ -113,10 +112,7 @@ pub(crate) async fn ask(
     node: &NodeId,
     order: Option<&Order>,
 ) -> Option<HostStatus> {
-    here.machine
-        .view()
-        .node(node)
-        .filter(|node| node.has(Feature::Reboots))?;
+    here.machine.view().node(node)?;
     let answer = here.sessions.ask_about_reboot(node, order)?;
     timeout(ANSWER_LIMIT, answer).await.ok()?.ok()
 }
@@ -144,9 +140,7 @@ pub(crate) async fn forecast(
 ) -> Result<Found, ControlError> {
     let all = {
         let view = here.machine.view();
-        let outdated = (!view.has(Feature::Reboots))
-            .then(|| Outdated::SomeManager.refusal(Feature::Reboots.name()));
-        if let Some(why) = outdated.or_else(|| reboots::busy(&view)) {
+        if let Some(why) = reboots::busy(&view) {
             return Err(ControlError::FailedPrecondition(why));
         }
         Vec::from_iter(view.nodes().map(|node| node.id.clone()))

@@ -9,7 +9,7 @@ use model::actor::Grant;
 use model::control::Write;
 use model::plan::WritePlan;
 use model::start::{Answer, Answers, Question};
-use model::{Feature, NodeId, NodeState, ServiceId};
+use model::{NodeId, NodeState, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::{Event, Store, Survey};
@@ -169,7 +169,7 @@ impl LocalControl {
             self.machine
                 .view()
                 .node(node)
-                .filter(|it| it.has(Feature::StartChecks) && it.status.state != NodeState::Down)?;
+                .filter(|it| it.status.state != NodeState::Down)?;
             let sent = questions.iter().map(Into::into).collect();
             let reply = self.sessions.ask_about_starts(*sessions.get(node)?, sent)?;
             let mut reply =

@@ -10,8 +10,7 @@ use model::{Cluster, Node};
 use pki::{CertificateAuthority, own_root, roots};
 use x509_parser::pem::parse_x509_pem;
 
-/// What `node` has reported, or what the cluster expects of all nodes. Clients compare the two as text. A node of an
-/// older version reports nothing, and no rotation happens while there is one.
+/// What `node` has reported, or what the cluster expects of all nodes. Clients compare the two as text.
 pub(crate) fn tls_info(cluster: &Cluster, node: Option<&Node>) -> TlsInfo {
     let known = |digest: &str| {
         let found = cluster.known_roots().find(|r| roots::digest(r) == digest);

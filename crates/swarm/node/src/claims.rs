@@ -9,7 +9,6 @@ use model::volume::copies::VolumeCopy;
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::Code;
 use wire::pb::dispatcher::VolumeNames;
 
 /// The timeout for the leader's response: enough for an election, but short enough for cleaning up an isolated host.
@@ -91,9 +90,6 @@ impl Claims {
         let given_up = connector.give_up_unused(leader, volume, force);
         let why = match timeout(GIVE_UP_LIMIT, given_up).await {
             Ok(Ok(())) => return Ok(()),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                format!("run 'starling volume release {volume}' on a manager first")
-            }
             Ok(Err(status)) => status.message().to_owned(),
             Err(_) => "the leader does not answer: try again".into(),
         };

@@ -14,14 +14,12 @@ use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Code, Status};
+use tonic::Status;
 use wire::pb::image_directory::{CopyOrder, Holdings, Orders};
 
 /// The first and the longest pause before the leader is called again after an error.
 const CALL_AGAIN: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
-/// The pause if the leader is too old to have a directory.
-const CALL_OLDER_AGAIN: Duration = Duration::from_secs(10);
 /// How long a failed copy is reported, which makes the leader choose another node. It doubles with each failure, so
 /// that a closed port or a registry's rate limit is not tried all the time.
 const FIRST_REST: Duration = Duration::from_secs(30);
@@ -87,12 +85,10 @@ impl Copies {
             let calls = async {
                 let mut pause = CALL_AGAIN;
                 for _ in 0..COPIES_CALLS {
-                    match self.managers.await_copies(&leader, id).await {
-                        Err(status) if status.code() != Code::Unimplemented => {
-                            back_off(&mut pause).await
-                        }
-                        _ => break,
+                    if self.managers.await_copies(&leader, id).await.is_ok() {
+                        break;
                     }
+                    back_off(&mut pause).await;
                 }
             };
             tokio::select! {
@@ -128,9 +124,7 @@ impl Copies {
                     let began = Instant::now();
                     let ended = self.call(leader, port, &mut orders, &mut work).await;
                     tracing::debug!(?ended, "the leader does not hear of this node's images");
-                    if ended.is_err_and(|it| it.code() == Code::Unimplemented) {
-                        pause = CALL_OLDER_AGAIN;
-                    } else if began.elapsed() > LONGEST_PAUSE {
+                    if began.elapsed() > LONGEST_PAUSE {
                         pause = CALL_AGAIN;
                     }
                     back_off(&mut pause).await;

@@ -2,7 +2,6 @@
 
 mod disposals;
 mod inventory;
-mod older;
 mod receive;
 mod resume;
 mod send;

@@ -144,8 +144,8 @@ impl VolumeLink {
         pause: &mut Duration,
     ) -> Result<(), Status> {
         self.forget_last_call();
-        let (reports, known) = (self.0.report.subscribe(), self.0.orders.borrow().clone());
-        let mut messages = managers.report_volumes(leader, reports, known).await?;
+        let reports = self.0.report.subscribe();
+        let mut messages = managers.report_volumes(leader, reports).await?;
         self.0.calls.send_replace(true);
         while let Some(message) = messages.try_next().await? {
             *pause = CALL_AGAIN;

@@ -151,7 +151,6 @@ impl Fetch {
                     Some(self.explain())
                 }
                 Err(status) => match status.code() {
-                    Code::Unimplemented => return Ok(None),
                     // After the first pass over the sources there may have been an election, and nodes have yet to report.
                     Code::NotFound if is_first => return Ok(None),
                     Code::NotFound => Some(self.explain()),

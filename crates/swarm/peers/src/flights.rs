@@ -64,7 +64,7 @@ impl Flights {
 
 impl Peers {
     /// Gets an image from other nodes, unless this node has it. `image` is an ID, or a reference as a service has it.
-    /// Returns `None` if the leader knows of no such image, does not share the reference, or is too old.
+    /// Returns `None` if the leader knows of no such image, or does not share the reference.
     ///
     /// # Errors
     /// Fails if no node can send the image.

@@ -31,7 +31,7 @@ mod volumes;
 
 pub use fetch::FetchError;
 pub use standbys::StandbyHost;
-pub use volumes::{MoveStream, VolumeConnection, VolumeSource};
+pub use volumes::{VolumeConnection, VolumeSource};
 
 use async_trait::async_trait;
 use images::Images;

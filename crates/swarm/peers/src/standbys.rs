@@ -42,7 +42,8 @@ impl Peers {
         primary: &Peer,
         request: RoundRequest,
     ) -> io::Result<VolumeConnection> {
-        self.open_stream(&primary.node, &address(primary)?, Asked::Round(request))
+        let (asked, consent) = (Asked::Round(request), Answer::Volume(Signal {}));
+        self.open_stream(&primary.node, &address(primary)?, asked, consent)
             .await
     }
 
@@ -52,7 +53,7 @@ impl Peers {
             .await
     }
 
-    /// Returns whether a standby will fetch a round now. One of 0.4.0 will not.
+    /// Returns whether a standby will fetch a round now.
     pub async fn offer_last_round(&self, standby: &Peer) -> io::Result<bool> {
         self.ask_standby(standby, Asked::LastRound(standby.copy.to_string()))
             .await

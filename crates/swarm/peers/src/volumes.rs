@@ -4,6 +4,7 @@ use crate::Peers;
 use crate::channel::Connection;
 use async_trait::async_trait;
 use model::NodeId;
+use model::feature::refusal_below_floor;
 use std::io;
 use std::sync::Arc;
 use tokio::net::UnixStream;
@@ -11,40 +12,20 @@ use wire::pb::peers::reply::Kind as Answer;
 use wire::pb::peers::request::Kind as Asked;
 use wire::pb::peers::{Reply, Request, Signal, VolumeRequest};
 
-/// The stall limits for which the other node may be silent. A move with an older node fails with its connection.
+/// The stall limits for which the other node may be silent.
 const STALLS_PER_SILENCE: u32 = 3;
-
-/// What the stream of a move has. The two nodes agree on it for each connection, since either may have been upgraded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MoveStream {
-    /// Rounds, as for a standby.
-    Rounds,
-    /// The passes of 0.3.0 and 0.4.0.
-    Older,
-}
 
 /// Decides who gets this node's volumes.
 #[async_trait]
 pub trait VolumeSource: Send + Sync {
     /// The stream of the volume for the move `id`, or the reason why `node` does not get it.
-    async fn open(
-        &self,
-        node: &NodeId,
-        id: &str,
-        volume: &str,
-        stream: MoveStream,
-    ) -> Result<UnixStream, String>;
+    async fn open(&self, node: &NodeId, id: &str, volume: &str) -> Result<UnixStream, String>;
 }
 
 /// A connection on which the source has agreed to send a volume.
-pub struct VolumeConnection(Connection, MoveStream);
+pub struct VolumeConnection(Connection);
 
 impl VolumeConnection {
-    /// What the source of a move sends.
-    pub fn stream(&self) -> MoveStream {
-        self.1
-    }
-
     /// Connects `local` to the source's stream until either closes.
     pub async fn relay(self, local: UnixStream) -> io::Result<()> {
         self.0.relay(local).await
@@ -72,7 +53,8 @@ impl Peers {
             name: volume.into(),
             takes_rounds: true,
         });
-        self.open_stream(node, addr, asked).await
+        self.open_stream(node, addr, asked, Answer::Rounds(Signal {}))
+            .await
     }
 
     pub(crate) async fn request(
@@ -93,17 +75,18 @@ impl Peers {
         node: &NodeId,
         addr: &str,
         asked: Asked,
+        consent: Answer,
     ) -> io::Result<VolumeConnection> {
         let (mut connection, answer) = self.request(node, addr, asked).await?;
         let refused = |why| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
-        let stream = match answer {
-            Some(Answer::Rounds(_)) => MoveStream::Rounds,
-            Some(Answer::Volume(_)) => MoveStream::Older,
+        match answer {
+            Some(answer) if answer == consent => {}
+            Some(Answer::Volume(_)) => return refused(refusal_below_floor(node.as_str(), "")),
             Some(Answer::Refused(why)) => return refused(why.replace(char::is_control, " ")),
             _ => return refused("its answer is unknown".into()),
-        };
+        }
         connection.set_stall(self.limits.stall * STALLS_PER_SILENCE);
-        Ok(VolumeConnection(connection, stream))
+        Ok(VolumeConnection(connection))
     }
 
     pub(crate) async fn serve_volume(
@@ -112,19 +95,13 @@ impl Peers {
         request: VolumeRequest,
     ) -> io::Result<()> {
         let node = connection.peer().clone();
-        let (stream, consent) = match request.takes_rounds {
-            true => (MoveStream::Rounds, Answer::Rounds(Signal {})),
-            false => (MoveStream::Older, Answer::Volume(Signal {})),
-        };
         let opened = match &self.volumes {
-            Some(source) => {
-                source
-                    .open(&node, &request.move_id, &request.name, stream)
-                    .await
-            }
+            _ if !request.takes_rounds => Err(refusal_below_floor(node.as_str(), "")),
+            Some(source) => source.open(&node, &request.move_id, &request.name).await,
             None => Err("it serves no volumes".into()),
         };
-        self.serve_stream(connection, opened, consent).await
+        self.serve_stream(connection, opened, Answer::Rounds(Signal {}))
+            .await
     }
 
     pub(crate) async fn serve_stream(

@@ -17,7 +17,6 @@ pub mod facts;
 pub mod log;
 pub mod logs;
 mod moves;
-pub mod older;
 mod redacted;
 pub mod routing;
 pub mod standbys;

@@ -7,7 +7,7 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use http::{Request, header};
 use http_body_util::{BodyExt, Limited};
 use model::control::{Query, Selector};
-use model::{Feature, Node, NodeState};
+use model::{Node, NodeState};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,7 @@ pub(super) async fn ask<T: DeserializeOwned + Send + 'static>(
     let nodes = api.swarm.query(Query::Nodes(Selector::All));
     let (nodes, cluster) = tokio::join!(nodes, swarm::cluster(api));
     let (nodes, cluster) = (nodes?.nodes.into_iter().map(|it| it.node), cluster?);
-    let routes = |it: &Arc<Node>| it.has(Feature::Routes) && cluster.spec.routing.admits(it);
+    let routes = |it: &Arc<Node>| cluster.spec.routing.admits(it);
     let nodes = Vec::from_iter(nodes.filter(routes));
     let (api, end) = (api.clone(), Instant::now() + TOTAL_TIME);
     let answers = stream::iter(nodes).map(move |node| {

@@ -7,7 +7,6 @@ use crate::body::{self, Body};
 use crate::router::Call;
 use api_types::volume_backup as types;
 use http::{Response, StatusCode};
-use model::Feature;
 use model::volume::backup::{Access, Owner, Progress, Saved, VolumeBackupChange};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -25,8 +24,8 @@ struct NamedBackups {
     last: Saved,
 }
 
-/// Finds the backups whose IDs begin as the query says. Fails in a clone, and while a node lacks the `needed` feature.
-async fn named(call: &Call, volume: &str, needed: Feature) -> Result<NamedBackups, ApiError> {
+/// Finds the backups whose IDs begin as the query says. Fails in a clone.
+async fn named(call: &Call, volume: &str) -> Result<NamedBackups, ApiError> {
     let (api, starts) = (&call.api, call.query.get("ids").split(','));
     if starts.clone().any(|start| start.len() < MIN_ID_CHARS) {
         return Err(ApiError::bad_request(format!(
@@ -35,7 +34,7 @@ async fn named(call: &Call, volume: &str, needed: Feature) -> Result<NamedBackup
     }
     read::check_name(volume)?;
     let (access, destination) = read::access_and_destination(api, volume).await?;
-    admit_change(api, &destination, needed).await?;
+    admit_change(&destination)?;
     let (stored, mut ids) = (backend(api)?.list(access.clone()).await?, Vec::new());
     for start in starts {
         ids.push(
@@ -71,13 +70,7 @@ pub(crate) async fn hold(
     volume: &str,
     is_held: bool,
 ) -> Result<Response<Body>, ApiError> {
-    // An older node would prune a backup that is held.
-    let needed = if is_held {
-        Feature::BackupGuards
-    } else {
-        Feature::VolumeBackups
-    };
-    let NamedBackups { access, ids, last } = named(&call, volume, needed).await?;
+    let NamedBackups { access, ids, last } = named(&call, volume).await?;
     backend(&call.api)?
         .hold(access, ids.clone(), is_held)
         .await?;
@@ -98,7 +91,7 @@ pub(crate) async fn hold(
 /// - Query `ids` (`String`): The starts of their IDs, with commas between them.
 /// - Response 200 (`volume_backup::Progress`): One on each line.
 pub(crate) async fn remove(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
-    let NamedBackups { access, ids, last } = named(&call, volume, Feature::BackupGuards).await?;
+    let NamedBackups { access, ids, last } = named(&call, volume).await?;
     // The repository is asked for the newest backup too, because the state has no last backup for a volume that is gone.
     let stored = backend(&call.api)?.list(access.clone()).await?.backups;
     let newest = super::owner::of(&call.api, volume)

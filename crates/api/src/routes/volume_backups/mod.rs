@@ -78,33 +78,15 @@ async fn state_of(api: &Api, volume: &str) -> Result<Option<ClaimBackups>, ApiEr
         .map(|claim| *claim.backups.clone().unwrap_or_default()))
 }
 
-/// Checks that the files in the destination may be changed. That is refused in a clone, and while a node lacks the feature.
-async fn admit_change(
-    api: &Api,
-    destination: &Destination,
-    feature: model::Feature,
-) -> Result<(), ApiError> {
-    let refuse = |text: &str| Err(ApiError::new(StatusCode::CONFLICT, text));
+/// Checks that the files in the destination may be changed, which is refused in a clone.
+fn admit_change(destination: &Destination) -> Result<(), ApiError> {
     if destination.paused {
-        return refuse(
+        return Err(ApiError::new(
+            StatusCode::CONFLICT,
             "the destination belongs to the swarm that this one is a clone of: run the command there",
-        );
+        ));
     }
-    if has_no_swarm(api) {
-        return Ok(());
-    }
-    let nodes = api
-        .swarm
-        .query(Query::Nodes(model::control::Selector::All))
-        .await?
-        .nodes;
-    match nodes
-        .iter()
-        .find(|it| it.node.description.is_some() && !it.node.has(feature))
-    {
-        Some(older) => refuse(&older.node.refusal_as_outdated(feature.name())),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Route `volume.set_backup_target`: Checks a location, and makes it the destination of backups. In a clone, this ends the pause.

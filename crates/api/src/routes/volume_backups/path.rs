@@ -12,7 +12,6 @@ use futures_util::TryStreamExt;
 use http::{Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use model::Feature;
 use tokio::io::AsyncRead;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
@@ -26,10 +25,6 @@ use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let files::ChosenBackup { access, backup, .. } = files::choose(&call, name).await?;
     let node = volume_archives::remote_node(&call, name).await?;
-    if let Some(old) = node.as_ref().filter(|it| !it.has(Feature::PathRestores)) {
-        let text = old.refusal_as_outdated(Feature::PathRestores.name());
-        return Err(ApiError::new(StatusCode::CONFLICT, text));
-    }
     let path = call.query.get("path").into();
     let tar = backend(&call.api)?
         .read_entry(access, backup.id, path)
@@ -71,10 +66,6 @@ pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>,
         let tar = StreamReader::new(Box::pin(body::incoming(call.body.detach())));
         return put_here(call, name, PathContent::Directory, Box::new(tar)).await;
     };
-    if !node.has(Feature::StackRecords) {
-        let text = node.refusal_as_outdated("imports into a directory");
-        return Err(ApiError::new(StatusCode::CONFLICT, text));
-    }
     volume_archives::forward(call, &node).await
 }
 

@@ -19,7 +19,7 @@ use model::validate::is_volume_name;
 use model::volume::backup::{
     Access, Destination, Hold, IMAGES_REPOSITORY, KeyBytes, Location, Owner, StoredBackup,
 };
-use model::{Feature, Node, NodeState};
+use model::{Node, NodeState};
 use std::sync::Arc;
 
 /// Refuses a name that could lead out of the destination, or out of a node's route.
@@ -123,13 +123,6 @@ pub(super) async fn send(
     action: &str,
     sent: &types::Access,
 ) -> Result<Response<Body>, ApiError> {
-    let host = node.hostname();
-    if !node.has(Feature::VolumeBackups) {
-        let lacked = Feature::VolumeBackups.name();
-        let text =
-            format!("node {host} runs a version of starling without {lacked}: upgrade it first");
-        return Err(ApiError::new(StatusCode::CONFLICT, text));
-    }
     let query = call.uri.query().unwrap_or_default();
     let uri = format!("/repositories/{volume}/{action}?{query}").parse();
     let mut request = Request::new(body::json_bytes(sent));
@@ -159,7 +152,7 @@ pub(super) async fn reader(call: &Call, volume: &str) -> Result<Option<Arc<Node>
             let holder = copies::claim_of(&found, volume).map(|claim| &claim.node);
             let mut nodes = found.nodes.iter().map(|it| &it.node);
             let node = nodes.find(|node| Some(&node.id) == holder).cloned();
-            node.filter(|it| it.status.state == NodeState::Ready && it.has(Feature::VolumeBackups))
+            node.filter(|it| it.status.state == NodeState::Ready)
         }
         named => Some(nodes::find(api, named).await?.node),
     };

@@ -14,10 +14,10 @@ use crate::{Api, ApiError};
 use api_types::volume_backup::Progress;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{Response, StatusCode};
+use model::Timestamp;
 use model::control::Query;
 use model::volume::backup::{Access, Owner, StoredBackup};
 use model::volume::copies::RETIRED_LABEL;
-use model::{Feature, Timestamp};
 use std::io;
 use tokio::sync::watch;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
@@ -125,7 +125,7 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
     }
     let owner = owner::of(&call.api, source).await?;
     let import = Import::prepare(&mut call, name).await?;
-    let (api, is_of_swarm) = (call.api.clone(), call.query.flag("ofSwarm"));
+    let api = call.api.clone();
     let is_the_volume = !call.query.flag("noClaim") || has_no_swarm(&api);
     let is_in_place = source == name && is_the_volume;
     // `volume use` restores a backup as a retired copy, which then becomes the volume.
@@ -135,12 +135,7 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
         .is_some_and(|of| of == source);
     let keeps_history =
         (is_in_place || (is_staged && !call.query.flag("noHold"))) && !destination.paused;
-    let is_left_to_manager = match is_in_place {
-        true => import
-            .remote_node()
-            .is_some_and(|node| !node.has(Feature::BackupHistories)),
-        false => is_the_volume && has_backup(&api, name).await,
-    };
+    let is_left_to_manager = !is_in_place && is_the_volume && has_backup(&api, name).await;
     let (reporter, reported) = watch::channel(Progress::default());
     let mut remote = None;
     if let Some(node) = import.remote_node() {
@@ -170,12 +165,7 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
         }
         let mut replacement = Replacement::default();
         if is_left_to_manager {
-            let taken = reporter.borrow().backup.clone().filter(|_| is_in_place);
-            let files = taken.as_ref().map_or(Files::Other, |backup| Files::Backup {
-                id: &backup.id,
-                is_of_swarm,
-            });
-            replacement = Replacement::begin(&api, &name, files).await;
+            replacement = Replacement::begin(&api, &name, Files::Other).await;
         }
         import.finish(replacement).await.map(Some)
     };

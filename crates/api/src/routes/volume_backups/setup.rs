@@ -72,7 +72,7 @@ pub(crate) async fn change_passphrase(call: Call) -> Result<Response<Body>, ApiE
         .await?
         .destination
         .ok_or_else(no_destination)?;
-    admit_change(api, &destination, model::Feature::NewPassphrase).await?;
+    admit_change(&destination)?;
     let schedule = match has_no_swarm(api) {
         true => None,
         false => cluster(api)

@@ -153,12 +153,12 @@ fn state(fake: &crate::Fake) -> Store {
     let mut cluster = Cluster::clone(fake.cluster.as_ref().expect("a cluster"));
     cluster.spec.volume_claims = true;
     apply(&mut store, Change::CreateCluster(cluster.into()));
-    let format = model::Feature::Claims.format();
+    let format = model::feature::Release::OLDEST_IN_SWARM.format();
     apply(&mut store, Change::RaiseFormat { format });
     for found in &fake.nodes {
         let mut node = Node::clone(&found.node);
         let can = node.description.as_mut().expect("a description");
-        can.features = model::feature::Release::V0_3.features();
+        can.features = model::feature::Release::OLDEST_IN_SWARM.features();
         can.allows_privileged = true;
         apply(&mut store, Change::CreateNode(node.into()));
     }

@@ -12,10 +12,9 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// The pause after a failure. The leader may be overloaded, and the list is not urgent.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Sends the first `limit` logs whenever the list changes. A leader that has set no limit does not know the call. It
-/// never returns.
+/// Sends the first `limit` logs whenever the list changes. It never returns.
 pub(crate) async fn report(executor: &dyn Executor, channel: Channel, limit: u32) {
-    let Some(mut list) = executor.kept_logs().filter(|_| limit > 0) else {
+    let Some(mut list) = executor.kept_logs() else {
         return pending().await;
     };
     // A session begins with an empty list.

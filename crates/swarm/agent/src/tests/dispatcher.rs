@@ -191,10 +191,22 @@ impl Manager {
                 hears_leave: true,
                 reconnect_delay: Some(delay.into()),
                 reconnect_window: Some(delay.into()),
-                answers_heartbeats: false,
+                answers_heartbeats: true,
                 kept_logs_limit: 1,
             }))
             .await;
+        // A test reads heartbeats only when it expects a message, and the agent leaves a leader that is silent.
+        let outbound = session.outbound.downgrade();
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+                let Some(outbound) = outbound.upgrade() else {
+                    return;
+                };
+                let alive = to_agent(ToAgentKind::Alive(Default::default()));
+                drop(outbound.try_send(Ok(alive)));
+            }
+        });
         (session, hello)
     }
 }

@@ -3,8 +3,8 @@
 mod copies;
 pub(crate) mod forward;
 mod kept_files;
+mod leaders_format;
 mod leading;
-mod older;
 mod orders;
 mod problems;
 mod query;
@@ -29,7 +29,7 @@ use consensus::{MembershipError, Raft};
 use leader::plan_as;
 use leader::starts::Scope;
 use model::control::{ControlError, Found, Query, TaskSelector, Write, WriteRequest, Written};
-use model::{Actor, Change, Feature, NodeId, NodeState, ServiceId};
+use model::{Actor, Change, NodeId, NodeState, ServiceId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -193,9 +193,6 @@ impl LocalControl {
             return Ok(self.count(ids).await);
         }
         if let Query::Images(only) = query {
-            if !Feature::Pins.is_in(self.format()) {
-                return Err(older::unknown(Feature::Pins.name()));
-            }
             return Ok(Found {
                 images: (self.images).with(|it, view, _| it.list(view, only.as_deref())),
                 ..Found::default()
@@ -277,7 +274,7 @@ impl LocalControl {
     async fn plan(&self, actor: &Actor, write: Write) -> Result<Found, ControlError> {
         let format = self.format();
         let write = orders::in_format(write, format);
-        older::is_known(self, &write, format)?;
+        leaders_format::is_known(self, &write, format)?;
         let (here, limits, grant) = (self.clone(), self.driver.limits(), actor.grant.clone());
         let predict = move |state| {
             let review = |before: &store::Store,
@@ -360,7 +357,7 @@ async fn write_once(
 ) -> Result<Written, Failed> {
     match route {
         Route::Local => again(here.write(request).await),
-        Route::Remote(channel) if older::are_all_newest(here) => {
+        Route::Remote(channel) if leaders_format::are_all_newest(here) => {
             let reply = leader.outbox.send(channel, &request).await?;
             again(decoded(reply.try_into())?)
         }
@@ -375,7 +372,7 @@ async fn forward_alone(
     request: &WriteRequest,
 ) -> Result<Written, Failed> {
     let request = WriteRequest {
-        write: older::admit(here, &leader, &request.write).await?,
+        write: leaders_format::admit(here, &leader, &request.write).await?,
         ..request.clone()
     };
     let mut message = tonic::Request::new((&request).into());
@@ -411,14 +408,15 @@ pub(crate) async fn query(
         match route {
             Route::Local => again(here.query(query).await),
             Route::Remote(channel) => {
-                if let Some(found) = older::answer(here, &channel, query).await? {
-                    return Ok(found);
+                // An unset order is read as stop-first by a leader that cannot store it, so the query is sent as it is.
+                if let Query::Plan(_, write) = query {
+                    leaders_format::admit(here, &channel, write).await?;
                 }
                 let mut message = tonic::Request::new(query.into());
                 message.set_timeout(attempt_timeout);
                 let reply = forward::control(channel).query(message).await;
                 let reply = reply.map_err(|status| forward::classify_status(&status))?;
-                again(decoded(reply.into_inner().try_into())?).map(older::completed)
+                again(decoded(reply.into_inner().try_into())?)
             }
         }
     };

@@ -5,8 +5,8 @@ use model::node::{Away, NodeState, NodeStatus};
 use model::replicas::Replicas;
 use model::secret_or_config::SecretOrConfigData;
 use model::{
-    Feature, Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId,
-    SecretOrConfigKind, SecretOrConfigSpec, Service, ServiceId, Task, Timestamp,
+    Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind,
+    SecretOrConfigSpec, Service, ServiceId, Task, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +37,6 @@ pub(crate) fn answer(
             found.nodes = nodes.collect();
         }
         Query::Services(selector) => found.services = select_services(view, selector)?,
-        Query::Stack(_) if !view.has(Feature::Stacks) => return Err(super::older::no_stacks()),
         Query::Stack(name) => {
             found.stack = view.stack(name).cloned();
             found.services = view.services_in(name).cloned().collect();
@@ -53,9 +52,6 @@ pub(crate) fn answer(
                 .into_iter()
                 .map(|task| found_task(view, task, now, &mut trials))
                 .collect();
-        }
-        Query::Audit if !view.has(Feature::Audit) => {
-            return Err(super::older::unknown(Feature::Audit.name()));
         }
         Query::Audit => found.audit = view.audit_records(),
         Query::SecretsAndConfigs(kind, selector) => {

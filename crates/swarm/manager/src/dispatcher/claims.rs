@@ -4,7 +4,6 @@ use crate::Connector;
 use model::NodeId;
 use std::io;
 use store::Store;
-use tonic::Code;
 use wire::pb::dispatcher::dispatcher_client::DispatcherClient;
 use wire::pb::dispatcher::{VolumeNames, WhichVolumes};
 
@@ -23,11 +22,7 @@ impl Connector {
     /// Fails if the manager at `leader` is unreachable or is not the leader.
     pub async fn claimed_volumes(&self, leader: &str) -> io::Result<VolumeNames> {
         let mut client = DispatcherClient::new(self.channel(leader).await?);
-        match client.claimed_volumes(WhichVolumes {}).await {
-            Ok(answer) => Ok(answer.into_inner()),
-            // A cluster with a manager this old has no claims.
-            Err(status) if status.code() == Code::Unimplemented => Ok(VolumeNames::default()),
-            Err(status) => Err(io::Error::other(status)),
-        }
+        let answer = client.claimed_volumes(WhichVolumes {}).await;
+        Ok(answer.map_err(io::Error::other)?.into_inner())
     }
 }

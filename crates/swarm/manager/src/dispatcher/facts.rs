@@ -1,4 +1,4 @@
-//! Encodes a session's network facts in the form that its agent understands.
+//! Encodes a session's network facts.
 
 use super::sessions::message;
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tonic::Status;
 use wire::facts::batches;
 use wire::pb::dispatcher::to_agent::Message;
-use wire::pb::dispatcher::{BatchesEnd, FactBatches, FactsSummary, HeldFacts, ToAgent};
+use wire::pb::dispatcher::{BatchesEnd, FactBatches, HeldFacts, ToAgent};
 
 /// Sending this many encoded bytes costs about as much as encoding one fact.
 const BYTES_PER_FACT: usize = 2048;
@@ -16,58 +16,38 @@ const FACTS_PER_MESSAGE: usize = 25;
 /// The most networks that a session resumes. An agent with more gets a complete set.
 const MAX_HELD_NETWORKS: usize = 10_000;
 
-/// What an agent understands, with the facts that it had before the session.
-pub(crate) enum FactsEncoder {
-    Batches(HeldFacts),
-    /// Up to 0.3.
-    Plain(Option<FactsSummary>),
+/// The facts that an agent had before the session.
+pub(super) fn decode_held(held: HeldFacts) -> Held {
+    let held = Some(held).filter(|it| it.digests.len() <= MAX_HELD_NETWORKS);
+    let HeldFacts { index, digests } = held.unwrap_or_default();
+    let digests = digests
+        .into_iter()
+        .map(|(id, it)| (id.into(), it))
+        .collect();
+    Held { index, digests }
 }
 
-impl FactsEncoder {
-    pub(super) fn take_held(&mut self) -> Option<Held> {
-        let FactsEncoder::Batches(held) = self else {
-            return None;
-        };
-        let held = Some(std::mem::take(held)).filter(|it| it.digests.len() <= MAX_HELD_NETWORKS);
-        let HeldFacts { index, digests } = held.unwrap_or_default();
-        let digests = digests
-            .into_iter()
-            .map(|(id, it)| (id.into(), it))
-            .collect();
-        Some(Held { index, digests })
-    }
-
-    /// Also returns the message's cost, in facts.
-    pub(super) fn encode(&mut self, facts: &Delivery) -> (Message, usize) {
-        if let FactsEncoder::Plain(known) = self {
-            let facts = match known.take() {
-                Some(known) => wire::facts::resume(&facts.to_facts(), &known),
-                None => (&facts.to_facts()).into(),
-            };
-            let cost = facts.put.len() + facts.removed.len();
-            return (Message::Facts(facts), cost);
-        }
-        let chunks = Vec::from_iter(facts.batches.iter().map(|batch| {
-            let encoded = batch
-                .encoded
-                .get_or_init(|| batches::encode(&batch.facts).into());
-            Bytes::from_owner(Arc::clone(encoded))
-        }));
-        let cost =
-            FACTS_PER_MESSAGE + chunks.iter().map(Bytes::len).sum::<usize>() / BYTES_PER_FACT;
-        let end = Some(BatchesEnd {
-            index: facts.index,
-            complete: facts.complete,
-            replaced: facts.replaced.iter().map(ToString::to_string).collect(),
-            left: facts.left.iter().map(ToString::to_string).collect(),
-            digests: facts
-                .digests
-                .iter()
-                .map(|(id, it)| (id.to_string(), *it))
-                .collect(),
-        });
-        (Message::FactBatches(FactBatches { chunks, end }), cost)
-    }
+/// Also returns the message's cost, in facts.
+pub(super) fn encode(facts: &Delivery) -> (Message, usize) {
+    let chunks = Vec::from_iter(facts.batches.iter().map(|batch| {
+        let encoded = batch
+            .encoded
+            .get_or_init(|| batches::encode(&batch.facts).into());
+        Bytes::from_owner(Arc::clone(encoded))
+    }));
+    let cost = FACTS_PER_MESSAGE + chunks.iter().map(Bytes::len).sum::<usize>() / BYTES_PER_FACT;
+    let end = Some(BatchesEnd {
+        index: facts.index,
+        complete: facts.complete,
+        replaced: facts.replaced.iter().map(ToString::to_string).collect(),
+        left: facts.left.iter().map(ToString::to_string).collect(),
+        digests: facts
+            .digests
+            .iter()
+            .map(|(id, it)| (id.to_string(), *it))
+            .collect(),
+    });
+    (Message::FactBatches(FactBatches { chunks, end }), cost)
 }
 
 /// Splits batches as they leave a session's queue, in which they take one place.

@@ -25,7 +25,7 @@ impl Connector {
     /// The images of all services' current and previous revisions, and the pinned ones of all revisions.
     ///
     /// # Errors
-    /// Fails if the manager at `leader` is unreachable, is not the leader, or is too old to support this call.
+    /// Fails if the manager at `leader` is unreachable or is not the leader.
     pub async fn service_images(&self, leader: &str) -> io::Result<Vec<String>> {
         let mut client = DispatcherClient::new(self.channel(leader).await?);
         let answer = client.service_images(WhichImages {}).await;

@@ -12,4 +12,4 @@ mod sessions;
 
 pub(crate) use probe::probe_host;
 pub(crate) use service::DispatcherService;
-pub(crate) use sessions::{Capabilities, Sessions};
+pub(crate) use sessions::Sessions;

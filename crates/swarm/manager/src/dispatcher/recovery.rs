@@ -25,7 +25,6 @@ impl DispatcherService {
         &self,
         node: &NodeId,
         inventory: Option<Inventory>,
-        reports_copies: bool,
     ) -> Result<(), Status> {
         let _turn = self.adopting.lock().await;
         let failed = |error: ProposalError| Status::unavailable(error.to_string());
@@ -48,7 +47,7 @@ impl DispatcherService {
         }
         let heard = Change::Recovery(RecoveryChange::Heard(node.clone()));
         let inventory = inventory.unwrap_or_default();
-        let copies = copies_of_tasks(&self.machine.view(), node, &inventory, !reports_copies);
+        let copies = copies_of_tasks(&self.machine.view(), node, &inventory, false);
         let changes = copies.into_iter().chain([heard]).collect();
         self.driver.propose(changes).await.map_err(failed)
     }

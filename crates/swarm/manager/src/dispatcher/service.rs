@@ -1,7 +1,7 @@
 //! The gRPC side of sessions.
 
-use super::facts::{FactsEncoder, split};
-use super::sessions::{Capabilities, Opened, Sessions, message};
+use super::facts::{decode_held, split};
+use super::sessions::{Opened, Sessions, message};
 use crate::auth::{Authorizer, Caller, unknown_node};
 use crate::doctor::Doctor;
 use crate::driver::DriverHandle;
@@ -16,7 +16,7 @@ use model::assignment::{HeldAssignments, Inventory};
 use model::audit::object_name;
 use model::feature::refusal_below_floor;
 use model::node::Away;
-use model::{Feature, NodeDescription, NodeId};
+use model::{NodeDescription, NodeId};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::timeout;
@@ -37,9 +37,6 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// A heartbeat that is read this soon after the last message was queued adds nothing. A session that had to wait for
 /// the driver thus skips those that have piled up, and answers the agent.
 const REDUNDANT_WITHIN: Duration = Duration::from_millis(10);
-
-/// From this log format on, every manager can resume a session from the digests of its networks.
-const FORMAT_WITH_BATCHES: u32 = 5;
 
 /// Serves sessions on the leader. Followers redirect agents to the leader.
 #[derive(Clone)]
@@ -90,9 +87,6 @@ impl Dispatcher for DispatcherService {
             inventory,
             absence_limit,
             presence_port,
-            examines,
-            tunnels,
-            follows_pace,
             facts,
             held,
         } = timeout(HELLO_TIMEOUT, hello(&mut incoming))
@@ -108,27 +102,15 @@ impl Dispatcher for DispatcherService {
                 let ask = ToAgentMessage::NeedInventory(Default::default());
                 return Ok(Response::new(only(ask)));
             }
-            self.hear(&node, inventory, description.features.has(Feature::Copies))
-                .await?;
+            self.hear(&node, inventory).await?;
         }
         let epoch = self.epoch();
         let Some(role) = known_role() else {
             return Err(unknown_node(&self.machine.view(), &node));
         };
-        let resumes = matches!(facts, FactsEncoder::Batches(_))
-            && self.machine.view().format() >= FORMAT_WITH_BATCHES;
-        let agent = match (is_own, follows_pace) {
-            (true, _) => Agent::Own,
-            (false, true) if resumes => Agent::Current,
-            (false, true) => Agent::Costly,
-            (false, false) => Agent::Older,
-        };
-        let capabilities = Capabilities {
-            examines,
-            tunnels,
-            presence_port,
-        };
-        let kept_logs_limit = u32::try_from(KeptLogs::limit(&self.machine.view())).unwrap_or(0);
+        let agent = if is_own { Agent::Own } else { Agent::Current };
+        let kept_logs_limit =
+            u32::try_from(KeptLogs::limit(&self.machine.view())).unwrap_or(u32::MAX);
         let welcome = |managers: &[String], pace: Pace| {
             ToAgentMessage::Welcome(Welcome {
                 node: node.to_string(),
@@ -147,7 +129,7 @@ impl Dispatcher for DispatcherService {
             let view = self.machine.view();
             let pace = (agent, Swarm::of(&view, &self.driver.limits()));
             self.sessions
-                .open(&node, capabilities, facts, pace, welcome)
+                .open(&node, presence_port, facts, pace, welcome)
         };
         let Opened {
             id,
@@ -238,10 +220,7 @@ struct Hello {
     inventory: Option<Inventory>,
     absence_limit: Option<Duration>,
     presence_port: Option<u16>,
-    examines: bool,
-    tunnels: bool,
-    follows_pace: bool,
-    facts: FactsEncoder,
+    facts: Option<leader::feed::Held>,
     held: Option<HeldAssignments>,
 }
 
@@ -261,12 +240,7 @@ async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
         inventory: (hello.inventory.map(Inventory::try_from).transpose()).map_err(invalid)?,
         absence_limit: absence_limit.transpose().map_err(invalid)?,
         presence_port: wire::dispatcher::port_or_none(hello.presence_port).map_err(invalid)?,
-        examines: hello.examines,
-        tunnels: hello.tunnels,
-        follows_pace: hello.follows_pace,
-        facts: hello
-            .held_facts
-            .map_or(FactsEncoder::Plain(hello.facts), FactsEncoder::Batches),
+        facts: hello.held_facts.map(decode_held),
         // A newer agent may hold a state that this version does not know; it then gets the complete set.
         held: hello.held.and_then(|held| held.try_into().ok()),
     })

@@ -1,10 +1,9 @@
 //! The sessions that are open on this manager. [`Pacer`] decides when their assignments and facts are sent.
 //! Updates of routes never overtake those, and are merged while they wait.
 
-use super::facts::FactsEncoder;
 use super::routing::UnsentRouting;
 use leader::SessionId;
-use leader::feed::{Delivery, Update};
+use leader::feed::{Delivery, Held, Update};
 use leader::pacing::{self, Agent, Input, Output, Pacer, Swarm};
 use model::assignment::Assignments;
 use model::reboot::{HostStatus, Order};
@@ -71,23 +70,12 @@ impl Default for Inner {
     }
 }
 
-/// The capabilities that an agent reported at the start of its session.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Capabilities {
-    /// Whether the agent can probe the paths to other nodes.
-    pub(crate) examines: bool,
-    /// Whether the agent accepts tunnels to its API.
-    pub(crate) tunnels: bool,
-    /// The port on which the host accepts connections while tasks may be running.
-    pub(crate) presence_port: Option<u16>,
-}
-
 struct Open {
     node: NodeId,
-    capabilities: Capabilities,
+    /// The port on which the host accepts connections while tasks may be running.
+    presence_port: Option<u16>,
     outbound: mpsc::Sender<Result<ToAgent, Status>>,
     closed: CancellationToken,
-    facts: FactsEncoder,
     routing: Option<UnsentRouting>,
     /// Those who wait for its host's next answer about reboots.
     askers: Vec<oneshot::Sender<HostStatus>>,
@@ -126,8 +114,8 @@ impl Sessions {
     pub(crate) fn open(
         &self,
         node: &NodeId,
-        capabilities: Capabilities,
-        mut facts: FactsEncoder,
+        presence_port: Option<u16>,
+        held: Option<Held>,
         (agent, swarm): (Agent, Swarm),
         welcome: impl FnOnce(&[String], Pace) -> Message,
     ) -> Opened {
@@ -143,15 +131,14 @@ impl Sessions {
         outbound
             .try_send(Ok(first))
             .expect("an empty queue has room for one message");
-        let (closed, held) = (CancellationToken::new(), facts.take_held());
+        let closed = CancellationToken::new();
         inner.open.insert(
             id,
             Open {
                 node: node.clone(),
-                capabilities,
+                presence_port,
                 outbound,
                 closed: closed.clone(),
-                facts,
                 routing: None,
                 askers: Vec::new(),
                 start_askers: BTreeMap::new(),
@@ -166,17 +153,13 @@ impl Sessions {
         }
     }
 
-    pub(crate) fn capabilities(&self, session: SessionId) -> Option<Capabilities> {
-        self.lock().open.get(&session).map(|open| open.capabilities)
-    }
-
-    /// The capabilities of each node that has a session with this manager.
-    pub(crate) fn all_capabilities(&self) -> BTreeMap<NodeId, Capabilities> {
+    /// Each node that has a session with this manager, and its presence port.
+    pub(crate) fn presence_ports(&self) -> BTreeMap<NodeId, Option<u16>> {
         let inner = self.lock();
         // A newer session overrides an older one.
         let sessions = inner.open.values();
         sessions
-            .map(|open| (open.node.clone(), open.capabilities))
+            .map(|open| (open.node.clone(), open.presence_port))
             .collect()
     }
 
@@ -447,10 +430,10 @@ impl Inner {
     }
 
     fn send_facts(&mut self, session: SessionId, facts: &Delivery) {
-        let Some(open) = self.open.get_mut(&session) else {
+        if !self.open.contains_key(&session) {
             return;
-        };
-        let (facts, cost) = open.facts.encode(facts);
+        }
+        let (facts, cost) = super::facts::encode(facts);
         self.step(Input::FactsSent(cost));
         self.send(session, facts);
     }
@@ -507,20 +490,13 @@ impl Inner {
 mod tests {
     use super::*;
     use model::assignment::AssignmentChange;
-    use model::network::{Fact, ServiceFact};
     use std::sync::Arc;
 
     impl Sessions {
         pub(crate) fn open_for_test(&self, swarm: Swarm) -> Opened {
             let welcome = |_: &[String], _| Message::Welcome(Default::default());
             let pace = (Agent::Current, swarm);
-            self.open(
-                &"a".into(),
-                Capabilities::default(),
-                FactsEncoder::Plain(None),
-                pace,
-                welcome,
-            )
+            self.open(&"a".into(), None, None, pace, welcome)
         }
     }
 
@@ -581,67 +557,17 @@ mod tests {
         let sent: Vec<Message> = sent.collect();
         let [
             Message::Welcome(_),
-            Message::Facts(folded),
+            Message::FactBatches(folded),
             Message::Assignments(_),
         ] = &sent[..]
         else {
             panic!("{sent:?}");
         };
-        assert_eq!(folded.index, last);
+        assert_eq!(folded.end.as_ref().map(|it| it.index), Some(last));
 
         sessions.inform(facts(agent.id, last + 1));
         assert_eq!(sessions.send_facts(now), None, "alone they do not wait");
         assert!(agent.outbound.try_recv().is_ok());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn many_facts_are_sent_at_a_limited_rate_and_reach_every_agent() {
-        let sessions = Sessions::default();
-        let mut agents = [(); 4].map(|()| sessions.open_for_test(Swarm::default()));
-        let change = |number: usize| {
-            let fact = Fact::Service(Arc::new(ServiceFact {
-                service: number.to_string().into(),
-                network: "net".into(),
-                names: Vec::new(),
-                mode: Default::default(),
-                addresses: Vec::new(),
-                ports: Vec::new(),
-                routed_ports: Vec::new(),
-                expects_task: false,
-                task_ports: Vec::new(),
-            }));
-            (fact.key(), Some(fact))
-        };
-        sessions.inform(Update {
-            changes: [("net".into(), (0..10_000).map(change).collect())].into(),
-            ..Update::default()
-        });
-        for agent in &mut agents {
-            agent.outbound.try_recv().unwrap().unwrap();
-        }
-        for agent in &agents[..3] {
-            sessions.inform(facts(agent.id, 0));
-        }
-        let assignments = Assignments {
-            index: 1,
-            complete: false,
-            changes: Vec::new(),
-            digest: 0,
-        };
-        // The last agent has no facts to wait for.
-        sessions.assign(agents[2].id, assignments.clone());
-        sessions.assign(agents[3].id, assignments);
-        let began = Instant::now();
-        for expected in [[1, 0, 0, 1], [1, 1, 0, 1], [1, 1, 2, 1]] {
-            let later = sessions.send_facts(Instant::now());
-            sessions.send_held(Instant::now());
-            assert_eq!(agents.each_ref().map(|it| it.outbound.len()), expected);
-            assert_eq!(sessions.are_facts_queued(), expected[2] == 0);
-            // More facts for the first agent do not make the others wait.
-            sessions.inform(facts(agents[0].id, 0));
-            tokio::time::sleep_until(later.unwrap()).await;
-        }
-        assert!(began.elapsed() >= Duration::from_millis(140));
     }
 
     #[test]
@@ -666,7 +592,7 @@ mod tests {
         };
         let routing = |index| Message::Routing((&update(index)).into());
         let sent = read();
-        assert!(matches!(sent[1], Message::Facts(_)), "{sent:?}");
+        assert!(matches!(sent[1], Message::FactBatches(_)), "{sent:?}");
         assert_eq!(sent[2], routing(1), "the first does not wait");
         assert_eq!(sessions.send_routes(now), None);
         assert_eq!(read(), [routing(last)]);

@@ -143,14 +143,7 @@ impl Evaluation<'_> {
             let (name, Some(answer)) = (&host.name, answer) else {
                 continue;
             };
-            let Some(problems) = &answer.symptoms.problems else {
-                let text = format!(
-                    "problems reported by the daemon of {name}: older version, see its log"
-                );
-                self.found.unchecked.push(text);
-                continue;
-            };
-            for known in problems {
+            for known in answer.symptoms.problems.iter().flatten() {
                 lacks_networks |= known.check == Problem::NETWORKS;
                 let problem = format!("on {name}, {}", known.problem);
                 self.of_host(

@@ -138,7 +138,7 @@ impl Doctor {
         let ports = self.images.with(|directory, _, _| directory.ports());
         let plan = probe_plan(
             &self.machine.view(),
-            &self.sessions.all_capabilities(),
+            &self.sessions.presence_ports(),
             &ports,
         );
         let number = 1 + u32::from_ne_bytes(random::bytes()) % LAST_NUMBER;

@@ -1,6 +1,5 @@
 //! Selects the hosts that take part in an examination, and the connections that each one tries.
 
-use crate::dispatcher::Capabilities;
 use model::doctor::Examination;
 use model::encryption::Encryption;
 use model::network::{Protocol, PublishMode, TunnelKey};
@@ -104,7 +103,7 @@ impl ProbePlan {
 /// Selects the nodes to examine and their checks.
 pub(super) fn probe_plan(
     view: &Store,
-    able: &BTreeMap<NodeId, Capabilities>,
+    presence_ports: &BTreeMap<NodeId, Option<u16>>,
     transfer_ports: &BTreeMap<NodeId, u16>,
 ) -> ProbePlan {
     let networks = view.cluster().map(|cluster| cluster.spec.networks.clone());
@@ -119,8 +118,8 @@ pub(super) fn probe_plan(
     let names = names(view);
     for node in view.nodes() {
         let name = names[&node.id].clone();
-        let capabilities = able.get(&node.id);
-        let (Some(capabilities), NodeState::Ready) = (capabilities, node.status.state) else {
+        let capabilities = presence_ports.get(&node.id);
+        let (Some(presence), NodeState::Ready) = (capabilities, node.status.state) else {
             plan.absent.push(Absent {
                 name,
                 state: node.status.state,
@@ -129,19 +128,15 @@ pub(super) fn probe_plan(
             continue;
         };
         match node.status.addr.parse() {
-            Ok(addr) if capabilities.examines => plan.hosts.push(Host {
+            Ok(addr) => plan.hosts.push(Host {
                 node: node.id.clone(),
                 name,
                 addr,
                 data_path: node.description.as_ref().and_then(|d| d.data_path),
                 manager: manager_addr(node),
-                presence: capabilities.presence_port,
+                presence: *presence,
                 transfers: transfer_ports.get(&node.id).copied(),
             }),
-            Ok(_) => {
-                let text = format!("{name}: older version, which does not support this check");
-                plan.unchecked.push(text);
-            }
             Err(_) => {
                 let text = format!("{name}: its source address is unknown");
                 plan.unchecked.push(text);

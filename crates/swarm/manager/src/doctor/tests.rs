@@ -214,7 +214,7 @@ fn closed_ports_between_hosts_are_findings() {
 #[test]
 fn the_port_for_transfers_is_probed_between_the_hosts_that_use_it() {
     let (mut plan, mut answers) = healthy(4);
-    // h2 could not listen, and h3 runs an older version.
+    // h2 could not listen, and h3 has not reported its port.
     let ports = [Some(2378), Some(9000), Some(0), None];
     for (host, port) in plan.hosts.iter_mut().zip(ports) {
         host.transfers = port;
@@ -356,10 +356,8 @@ fn problems_reported_by_a_daemon_replace_inferred_findings() {
             add_connection(&mut plan, &mut answers, hosts, 8080, what, reached);
         }
         symptoms(&mut answers, 1).problems = Some(vec![problem.clone()]);
-        symptoms(&mut answers, 2).problems = None;
         let diagnosis = diagnose(&plan, &answers);
         assert_eq!(descriptions(&diagnosis), [format!("on h1, {problem}")]);
-        assert!(diagnosis.unchecked[0].contains("h2: older version"));
     }
 }
 

@@ -20,7 +20,7 @@ impl Connector {
     /// The ID of an image, given as an ID or a reference, and the nodes from which this node can fetch it.
     ///
     /// # Errors
-    /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` if it is too old.
+    /// `Unavailable` if `leader` is unreachable or does not lead.
     /// `PermissionDenied` if this node does not need the image, and `NotFound` if a reference has no known ID.
     pub async fn find_image(&self, leader: &str, image: &str) -> Result<Sources, Status> {
         let image = image.to_owned();
@@ -31,7 +31,7 @@ impl Connector {
     /// Sends `holdings` now and after each change, and returns the leader's orders.
     ///
     /// # Errors
-    /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` if it is too old.
+    /// `Unavailable` if `leader` is unreachable or does not lead.
     pub async fn follow_images(
         &self,
         leader: &str,
@@ -55,7 +55,7 @@ impl Connector {
     /// Whether `node` may fetch the image with this ID.
     ///
     /// # Errors
-    /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` if it is too old.
+    /// `Unavailable` if `leader` is unreachable or does not lead.
     pub async fn may_fetch(&self, leader: &str, node: &NodeId, id: &str) -> Result<bool, Status> {
         let fetcher = Fetcher {
             node: node.to_string(),

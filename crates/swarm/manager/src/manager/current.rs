@@ -7,7 +7,6 @@ use model::change::RequestId;
 use model::control::{ControlError, Written};
 use model::snapshot::Snapshot;
 use std::time::Duration;
-use tonic::Code;
 use wire::pb::control::BarrierRequest;
 
 /// How often a follower checks whether it has caught up. Not every entry has an event to wait for.
@@ -49,10 +48,6 @@ impl Manager {
             };
             match forward::control(channel).barrier(BarrierRequest {}).await {
                 Ok(reply) => Ok(reply.into_inner().index),
-                Err(status) if status.code() == Code::Unimplemented => {
-                    let text = "the leader runs a version of starling that does not know backups: upgrade it first, or use --stale";
-                    Err(Failed::Final(ControlError::FailedPrecondition(text.into())))
-                }
                 Err(status) => Err(Failed::Again(forward::outage(&status))),
             }
         };

@@ -10,7 +10,6 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use http::header::RETRY_AFTER;
 use leader::notify::Undelivered;
-use model::Feature;
 use model::provider::ProviderSpec;
 use provider::Run;
 use reqwest::{Client, Method, Url};
@@ -96,14 +95,11 @@ impl<'a> Caller<'a> {
     /// The possible senders, in the order in which they are tried: this manager, and then the other managers that it reaches.
     fn senders(&self) -> Vec<Sender> {
         let (raft, mut all) = (&self.here.raft, vec![None]);
-        if self.here.machine.view().has(Feature::ProviderChecks) {
-            let reachable = raft.reachability();
-            let others = raft.members().into_iter().filter(|member| {
-                member.node_id != self.here.node.as_str()
-                    && reachable.contains(&(member.raft_id, true))
-            });
-            all.extend(others.map(|it| Some(it.addr)));
-        }
+        let reachable = raft.reachability();
+        let others = raft.members().into_iter().filter(|member| {
+            member.node_id != self.here.node.as_str() && reachable.contains(&(member.raft_id, true))
+        });
+        all.extend(others.map(|it| Some(it.addr)));
         all
     }
 

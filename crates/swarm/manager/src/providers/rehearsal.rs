@@ -9,9 +9,7 @@ use futures_util::future::BoxFuture;
 use leader::addresses::{choose, obstacle};
 use leader::providers::of_zone;
 use leader::providers::servers::possible_holders;
-use model::Feature;
 use model::control::{ControlError, Found};
-use model::feature::Outdated;
 use model::provider::{Finding, Goal, MAX_SERVERS, Provider, ProviderSpec, Purpose, server_remedy};
 use provider::{Action, Run, Template};
 use std::future::ready;
@@ -33,10 +31,6 @@ const TEXT: &str = "starling-provider-test";
 static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 pub(crate) async fn test(here: &LocalControl, name: &str) -> Result<Found, ControlError> {
-    if !here.machine.view().has(Feature::ProviderChecks) {
-        let text = Outdated::SomeManager.refusal(Feature::ProviderChecks.name());
-        return Err(ControlError::FailedPrecondition(text));
-    }
     let cluster = here.machine.view().cluster().cloned();
     let provider = cluster.and_then(|it| it.routing.provider(name).cloned());
     let missing = || format!("provider {} not found", model::audit::object_name(name));

@@ -7,12 +7,12 @@ use crate::control::LocalControl;
 use crate::notify::send::failed;
 use leader::notify::Undelivered;
 use leader::providers::servers::{Lookups, possible_holders, to_record};
+use model::Node;
 use model::control::Write;
 use model::provider::{
     PUBLIC_ADDRESS_LABEL, Provider, ProviderChange, ProviderSpec, SERVER_LABEL, Server, server_name,
 };
 use model::routing::RoutingWrite;
-use model::{Feature, Node};
 use provider::{Action, Run, Template};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
@@ -72,8 +72,7 @@ pub(super) async fn lead(here: &LocalControl) {
 
 fn providers(here: &LocalControl) -> Vec<Arc<Provider>> {
     let view = here.machine.view();
-    let cluster = view.cluster().filter(|_| view.has(Feature::ProviderChecks));
-    cluster
+    view.cluster()
         .map(|it| it.routing.providers.clone())
         .unwrap_or_default()
 }

@@ -6,9 +6,9 @@ use model::control::ControlError;
 use model::network::StandaloneContainer;
 use model::{Network, NetworkId};
 use std::net::IpAddr;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
-// The gRPC service keeps its old name, because older nodes call it.
+// The gRPC service keeps its old name, because nodes of 0.7.0 call it.
 use wire::pb::guests::guests_client::GuestsClient;
 use wire::pb::guests::{FindRequest, JoinRequest, LeaveRequest};
 
@@ -90,10 +90,6 @@ impl StandaloneContainerClient {
 }
 
 fn status_to_error(status: Status) -> ControlError {
-    if status.code() == Code::Unimplemented {
-        let text = "the leader runs an older version of Starling that cannot attach containers to overlay networks: upgrade all managers";
-        return ControlError::Unimplemented(text.into());
-    }
     classify_status(&status).into()
 }
 

@@ -92,14 +92,6 @@ impl TunnelBroker {
                     return Err(self.refusal(node, "is down: its tasks cannot be reached"));
                 }
                 (_, Some(session)) if asked_in != Some(session) => {
-                    if self
-                        .sessions
-                        .capabilities(session)
-                        .is_some_and(|can| !can.tunnels)
-                    {
-                        let why = "runs an older version of Starling, whose tasks cannot be reached from a manager: upgrade it";
-                        return Err(self.refusal(node, why));
-                    }
                     self.sessions
                         .send(session, Message::OpenTunnel(OpenTunnel { ticket }));
                     asked_in = Some(session);

@@ -44,13 +44,7 @@ pub(crate) async fn open(
             Route::Local => exchange.reach(node).await,
             Route::Remote(_) => call(leader.bulk_channel().await?, Side::Open(node)).await,
         };
-        opened.map_err(|status| match status.code() {
-            Code::Unimplemented => {
-                let text = "the leader runs an older version of Starling that cannot reach tasks: upgrade all managers";
-                Failed::Final(ControlError::Unimplemented(text.into()))
-            }
-            _ => classify_status(&status),
-        })
+        opened.map_err(|status| classify_status(&status))
     };
     leader.find(LEADER_WAIT, attempt).await
 }

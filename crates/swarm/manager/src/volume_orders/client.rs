@@ -4,11 +4,11 @@ use crate::Connector;
 use crate::connector::MAX_MESSAGE_BYTES;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
-use model::volume::orders::{FromLeader, Orders, Report};
+use model::volume::orders::{FromLeader, Report};
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Status};
+use tonic::Status;
 use wire::pb::volume_orders::volume_orders_client::VolumeOrdersClient;
 
 /// What one leader sends to this node. Dropping it ends the call.
@@ -16,16 +16,14 @@ pub type LeaderMessages = BoxStream<'static, Result<FromLeader, Status>>;
 
 impl Connector {
     /// Sends the leader this node's report about volumes and each change of it, and returns the stream of orders and
-    /// answers. `known` has the orders that the node follows already. An older leader sends its orders in pieces, which are
-    /// completed from `known`.
+    /// answers.
     ///
     /// # Errors
-    /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` if it is older than 0.3.0.
+    /// `Unavailable` if `leader` is unreachable or does not lead.
     pub fn report_volumes<'a>(
         &'a self,
         leader: &'a str,
         reports: watch::Receiver<Report>,
-        known: Orders,
     ) -> BoxFuture<'a, Result<LeaderMessages, Status>> {
         Box::pin(async move {
             let channel = self.leader_channel(leader).await;
@@ -33,22 +31,16 @@ impl Connector {
             // The stream of reports is ended when the caller drops the answers. Otherwise the connection would go on
             // sending reports.
             let (ended, mut last) = (CancellationToken::new(), Report::default());
-            let outgoing = WatchStream::new(reports.clone()).map(move |report| {
+            let outgoing = WatchStream::new(reports).map(move |report| {
                 let message = wire::volume_orders::encode_report(&report, &last);
                 last = report;
                 message
             });
             let outgoing = outgoing.take_until(ended.clone().cancelled_owned());
             let end_on_drop = ended.drop_guard();
-            let mut client = VolumeOrdersClient::new(channel.clone())
-                .max_decoding_message_size(MAX_MESSAGE_BYTES);
-            let incoming = match client.exchange(outgoing).await {
-                Err(status) if status.code() == Code::Unimplemented => {
-                    drop(end_on_drop);
-                    return crate::older::report_volumes(channel, reports, known).await;
-                }
-                response => response?.into_inner(),
-            };
+            let mut client =
+                VolumeOrdersClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+            let incoming = client.exchange(outgoing).await?.into_inner();
             let messages = incoming.map(move |message| {
                 let _held = &end_on_drop;
                 FromLeader::try_from(message?).map_err(|error| Status::internal(error.to_string()))

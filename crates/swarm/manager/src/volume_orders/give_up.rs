@@ -1,20 +1,22 @@
 //! Gives up the claim of a volume that its node is about to remove.
 
+use super::VolumeService;
 use crate::Connector;
 use crate::control::LocalControl;
 use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest};
 use model::{Actor, NodeId};
 use std::sync::Arc;
-use tonic::Status;
-use wire::pb::volume_moves::Removal;
+use tonic::{Request, Response, Status};
 use wire::pb::volume_moves::volume_moves_client::VolumeMovesClient;
+use wire::pb::volume_moves::volume_moves_server::VolumeMoves;
+use wire::pb::volume_moves::{Removal, Told};
 
 impl Connector {
     /// Gives up the claim of a volume that this node is to remove.
     ///
     /// # Errors
-    /// `FailedPrecondition` with the reason if a service needs the volume, and `Unimplemented` if the leader is too old.
+    /// `FailedPrecondition` with the reason if a service needs the volume.
     pub async fn give_up_unused(
         &self,
         leader: &str,
@@ -27,8 +29,17 @@ impl Connector {
     }
 }
 
+#[async_impl::async_impl]
+impl VolumeMoves for VolumeService {
+    async fn release(&self, request: Request<Removal>) -> Result<Response<Told>, Status> {
+        let node = self.caller(&request)?;
+        serve(&self.here, node, request.into_inner()).await?;
+        Ok(Response::new(Told {}))
+    }
+}
+
 /// The leader's end of [`Connector::give_up_unused`].
-pub(crate) async fn serve(
+async fn serve(
     here: &LocalControl,
     node: NodeId,
     Removal { volume, force }: Removal,

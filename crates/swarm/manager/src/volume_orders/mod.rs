@@ -1,9 +1,9 @@
 //! Runs [`leader::volumes::orders`] while this manager leads: sends each node its orders about volumes, and answers the
 //! parts of its report.
 
-pub(crate) mod answers;
+mod answers;
 mod client;
-pub(crate) mod give_up;
+mod give_up;
 mod passes;
 mod service;
 
@@ -87,11 +87,9 @@ impl LocalControl {
     pub(crate) fn follow_orders(
         &self,
         node: &NodeId,
-        port: Option<u16>,
+        port: u16,
     ) -> Option<watch::Receiver<Option<Orders>>> {
-        if let Some(port) = port {
-            self.with_planner(|planner, _| planner.note_port(node, port))?;
-        }
+        self.with_planner(|planner, _| planner.note_port(node, port))?;
         let mailbox = self.volumes.mailboxes.open(node);
         self.volumes.orders_changed.notify_one();
         Some(mailbox)

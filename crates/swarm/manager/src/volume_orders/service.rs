@@ -69,7 +69,7 @@ impl VolumeService {
             Ok(first) => first,
             Err(status) => return status,
         };
-        let Some(mailbox) = self.here.follow_orders(&node, Some(first.port)) else {
+        let Some(mailbox) = self.here.follow_orders(&node, first.port) else {
             return not_leading();
         };
         let (reports, here) = (watch::Sender::new(first), self.here.clone());

@@ -114,7 +114,6 @@ impl Moves {
             sleep(rest).await;
             tokio::select! {
                 _ = calls.changed() => told = None,
-                // With an older leader, this also corrects a report that an earlier one has overtaken.
                 _ = measured.changed() => told = None,
                 _ = changes.changed() => {}
                 () = sleep(LIST_AGAIN), if has_failed => {}

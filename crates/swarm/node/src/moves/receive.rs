@@ -4,7 +4,7 @@ use super::send::socket_pair;
 use super::{CONNECT_LIMIT, Key, Moves, Resumption, unreachable, with_engine};
 use engine::{Engine, IncomingCopy, Transfer};
 use model::volume::moves::{Image, News, Pass, Progress, Source};
-use peers::{MoveStream, VolumeConnection};
+use peers::VolumeConnection;
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use tokio_util::task::AbortOnDropHandle;
 const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
 
 /// The parts of an order to receive a volume that can change during the move.
-pub(super) struct Ordered {
-    pub(super) source: Source,
-    pub(super) pass: Pass,
+struct Ordered {
+    source: Source,
+    pass: Pass,
 }
 
 /// A volume that is being received. Dropping this ends the transfer but keeps the partial copy, because the daemon may only
@@ -65,7 +65,7 @@ pub(crate) fn copied(pass: Pass, transfer: &Transfer) -> News {
 }
 
 /// Returns when the last pass is ordered.
-pub(super) async fn await_last(order: &watch::Receiver<Ordered>) {
+async fn await_last(order: &watch::Receiver<Ordered>) {
     drop(order.clone().wait_for(|it| it.pass == Pass::Last).await);
 }
 
@@ -149,11 +149,6 @@ impl Moves {
         loop {
             let source = order.borrow().source.clone();
             let attempt = match self.connect(key, &source).await {
-                Ok(connection) if connection.stream() == MoveStream::Older => {
-                    return self
-                        .receive_from_older(key, order, connection, transfer)
-                        .await;
-                }
                 Ok(connection) => self.fetch(key, order, connection, copy, transfer).await,
                 Err(error) => Err(error),
             };
@@ -189,7 +184,7 @@ impl Moves {
 
     /// Reports that the first pass is complete, until the last pass is ordered. Then resets the counters of progress for
     /// that pass.
-    pub(super) async fn report_first(
+    async fn report_first(
         &self,
         key: &Key,
         order: &watch::Receiver<Ordered>,

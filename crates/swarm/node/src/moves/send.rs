@@ -5,7 +5,7 @@ use async_impl::async_impl;
 use engine::{Engine, MoveSource};
 use model::volume::moves::{Order, Pass};
 use model::{Claim, NodeId};
-use peers::{MoveStream, VolumeSource};
+use peers::VolumeSource;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::Shutdown;
@@ -132,7 +132,6 @@ impl VolumeSource for Grants {
         node: &NodeId,
         id: &str,
         volume: &str,
-        stream: MoveStream,
     ) -> Result<tokio::net::UnixStream, String> {
         let key = Key::new(id.to_owned().into(), volume.to_owned());
         let admitted = timeout(ORDER_WAIT, async {
@@ -155,12 +154,7 @@ impl VolumeSource for Grants {
                     io::Error::other("the move has ended")
                 })
             };
-            let sent = match stream {
-                MoveStream::Rounds => {
-                    engine.serve_move(&key.volume, &mut source, &used, await_last)
-                }
-                MoveStream::Older => engine.send_volume(&key.volume, &used, await_last),
-            };
+            let sent = engine.serve_move(&key.volume, &mut source, &used, await_last);
             if let Err(error) = sent {
                 tracing::warn!(volume = key.volume, %node, %error, "stopped sending a volume");
             }

@@ -5,7 +5,7 @@ use model::TaskId;
 use model::route::Route;
 
 impl Networks {
-    /// A route that routers do not have passes: it was removed meanwhile, or an older leader lets it wait.
+    /// A route that routers do not have passes: it was removed meanwhile.
     pub(crate) async fn reach(&self, task: &TaskId, route: &Route) -> Result<(), String> {
         let Some(address) = lock(&self.known).routed_address(task, route.port) else {
             return Ok(());

@@ -128,7 +128,7 @@ impl LastRounds {
             }
             match timeout(CALL_LIMIT, peers.offer_last_round(standby)).await {
                 Ok(Ok(true)) => {}
-                Ok(Ok(false)) => return Err("it refuses, perhaps because it runs 0.4.0".into()),
+                Ok(Ok(false)) => return Err("it refuses".into()),
                 Ok(Err(error)) => return Err(error.to_string()),
                 Err(_) => return Err("it does not answer".into()),
             }

@@ -21,7 +21,6 @@ const WATCH_WINDOWS: u32 = 4;
 /// A connection to the CA of a manager that was verified to belong to the token's cluster.
 pub(super) struct CaConnection {
     pub(super) remote: String,
-    root_pem: String,
     channel: Channel,
     token: String,
 }
@@ -77,7 +76,6 @@ async fn connect_to_ca(
     let channel = channel.map_err(SwarmError::refused)?;
     Ok(CaConnection {
         remote: remote.into(),
-        root_pem,
         channel,
         token: token.into(),
     })
@@ -159,19 +157,13 @@ impl CaConnection {
             .issue(timed(request))
             .await?;
         let reply = reply.into_inner();
-        let roots_pem = or_known(reply.roots_pem, &self.root_pem);
-        let identity = Identity::new(roots_pem, reply.cert_pem, key_pem);
+        let identity = Identity::new(reply.roots_pem, reply.cert_pem, key_pem);
         let mut managers = reply.managers;
         if !managers.contains(&self.remote) {
             managers.push(self.remote.clone());
         }
         Ok((identity.map_err(SwarmError::refused)?, managers))
     }
-}
-
-/// Managers up to 0.2.0 send no roots.
-fn or_known(sent: String, known: &str) -> String {
-    if sent.is_empty() { known.into() } else { sent }
 }
 
 /// Renews a certificate through one of `managers`, by proving possession of the key.
@@ -199,8 +191,7 @@ pub(super) async fn renew_with(
     };
     let call = |mut ca: CaClient<Channel>| async move { ca.renew(timed(request.clone())).await };
     let reply = ask(identity, managers, call).await?;
-    let roots_pem = or_known(reply.roots_pem, identity.root_pem());
-    let renewed = identity.succeeded_by(roots_pem, reply.cert_pem, key_pem);
+    let renewed = identity.succeeded_by(reply.roots_pem, reply.cert_pem, key_pem);
     renewed.map_err(SwarmError::refused)
 }
 

@@ -38,15 +38,6 @@ impl Drop for FakeAgent {
 impl FakeAgent {
     /// Opens a session, following redirects from followers.
     pub(super) async fn open(connector: &Connector, manager: &str) -> FakeAgent {
-        FakeAgent::open_with(connector, manager, pb::Hello::default()).await
-    }
-
-    /// Opens a session that announces `capabilities`.
-    pub(super) async fn open_with(
-        connector: &Connector,
-        manager: &str,
-        capabilities: pb::Hello,
-    ) -> FakeAgent {
         let mut addr = manager.to_owned();
         for _ in 0..100 {
             let Ok(channel) = connector.channel(&addr).await else {
@@ -76,7 +67,7 @@ impl FakeAgent {
             };
             let hello = to_manager::Message::Hello(pb::Hello {
                 description: Some((&description).into()),
-                ..capabilities.clone()
+                ..pb::Hello::default()
             });
             outgoing.send(wrap(hello)).await.unwrap();
             let mut client = DispatcherClient::new(channel.clone());
@@ -267,24 +258,6 @@ async fn a_node_is_disconnected_as_soon_as_its_session_closes() {
         (state() == NodeState::Disconnected).then_some(())
     })
     .await;
-    node.swarm.shutdown().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_older_agent_is_not_examined() {
-    let node = TestNode::first_manager().await;
-    let membership = node.swarm.membership().borrow().clone().unwrap();
-    let _agent = FakeAgent::open(&membership.connector, &node.addr()).await;
-    let unchecked = eventually_some("a session", async || {
-        let found = node.swarm.query(Query::Diagnosis).await.unwrap();
-        let diagnosis = found.diagnosis.unwrap();
-        diagnosis.findings.is_empty().then_some(diagnosis.unchecked)
-    });
-    let unchecked = unchecked.await;
-    assert!(
-        unchecked[0].starts_with("fake: older version"),
-        "{unchecked:?}"
-    );
     node.swarm.shutdown().await;
 }
 

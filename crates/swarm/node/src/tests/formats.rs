@@ -98,7 +98,7 @@ async fn a_held_host_restores_only_a_state_that_its_release_reads_and_keeps_its_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_session_of_a_node_below_the_floor_is_refused_by_name_and_writes_nothing() {
+async fn a_node_below_the_floor_is_refused_by_name_and_nothing_is_written() {
     use wire::pb::dispatcher::{self as pb, dispatcher_client::DispatcherClient, to_manager};
     let leader = TestNode::first_manager().await;
     let worker = TestNode::joined(&leader, Role::Worker).await;
@@ -121,6 +121,19 @@ async fn the_session_of_a_node_below_the_floor_is_refused_by_name_and_writes_not
     assert!(refusal.message().contains(named), "{refusal}");
     let manager = leader.swarm.manager().unwrap();
     assert!(manager.local(|view| view.node(&me.node).unwrap().description.is_none()));
+
+    let request = wire::pb::ca::IssueRequest {
+        token: leader.join_request(Role::Worker).token,
+        ..Default::default()
+    };
+    let channel = me.connector.channel(&addr).await.unwrap();
+    let mut ca = wire::pb::ca::ca_client::CaClient::new(channel);
+    let refusal = ca.issue(request).await.unwrap_err();
+    assert!(
+        refusal.message().contains("node 127.0.0.1 runs"),
+        "{refusal}"
+    );
+    assert_eq!(manager.local(|view| view.nodes().len()), 2);
 
     let found = leader.swarm.query(Query::Diagnosis).await.unwrap();
     let findings = found.diagnosis.unwrap().findings;

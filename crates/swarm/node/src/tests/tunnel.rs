@@ -9,7 +9,7 @@ use pki::tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tonic::Code;
-use wire::pb::dispatcher::{Hello, to_agent};
+use wire::pb::dispatcher::to_agent;
 
 async fn ticket(agent: &mut FakeAgent) -> u64 {
     loop {
@@ -24,11 +24,7 @@ async fn a_tunnel_supports_half_close_and_only_its_target_may_answer() {
     let leader = TestNode::first_manager().await;
     let worker = TestNode::joined(&leader, Role::Worker).await;
     let (me, addr) = (worker.membership(), leader.addr());
-    let hello = Hello {
-        tunnels: true,
-        ..Hello::default()
-    };
-    let mut agent = FakeAgent::open_with(&me.connector, &addr, hello).await;
+    let mut agent = FakeAgent::open(&me.connector, &addr).await;
     let manager = leader.membership().connector;
     let mut open = async || {
         let answer = async {
@@ -70,7 +66,7 @@ async fn a_tunnel_supports_half_close_and_only_its_target_may_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tunnels_are_refused_to_non_managers_and_for_older_nodes() {
+async fn tunnels_are_refused_to_non_managers() {
     let leader = TestNode::first_manager().await;
     let worker = TestNode::joined(&leader, Role::Worker).await;
     let (me, addr) = (worker.membership(), leader.addr());
@@ -88,10 +84,6 @@ async fn tunnels_are_refused_to_non_managers_and_for_older_nodes() {
     }
     let refusal = worker.swarm.tunnel(&me.node).await.unwrap_err();
     assert!(matches!(refusal, ControlError::NotManager(_)), "{refusal}");
-
-    let _old = FakeAgent::open(&me.connector, &addr).await;
-    let refusal = leader.swarm.tunnel(&me.node).await.unwrap_err().to_string();
-    assert!(refusal.contains("runs an older version"), "{refusal}");
     for node in [leader, worker] {
         node.swarm.shutdown().await;
     }

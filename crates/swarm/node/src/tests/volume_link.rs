@@ -1,4 +1,4 @@
-//! The call about volumes, and the two adapters for the calls of older releases.
+//! The call about volumes.
 
 use super::*;
 use crate::volume_link::VolumeLink;
@@ -6,7 +6,7 @@ use ::agent::AgentStatus;
 use futures_util::TryStreamExt;
 use manager::LeaderMessages;
 use model::volume::copies::{Copies, VolumeCopy};
-use model::volume::orders::{Answer, FromLeader, Orders, Part, Report};
+use model::volume::orders::{Answer, FromLeader, Part, Report};
 use model::{NodeId, volume::backup as volume_backup, volume::moves, volume::standby};
 use std::collections::BTreeMap;
 use test_support::{eventually, in_time};
@@ -60,42 +60,33 @@ async fn next(messages: &mut LeaderMessages) -> FromLeader {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_part_gets_its_answer_by_the_one_call_and_by_the_older_ones() {
+async fn each_part_gets_its_answer() {
     let manager = TestNode::first_manager().await;
     let worker = TestNode::joined(&manager, Role::Worker).await;
     let (member, addr) = (worker.membership(), manager.addr());
-    for (is_older, volume) in [(false, "first"), (true, "second")] {
-        let (report, reports) = watch::channel(Report::default());
-        let (connector, known) = (&member.connector, Orders::default());
-        let mut messages = match is_older {
-            false => connector.report_volumes(&addr, reports, known).await,
-            true => {
-                let channel = connector.channel(&addr).await.unwrap();
-                manager::older::report_volumes(channel, reports, known).await
+    let (report, reports) = watch::channel(Report::default());
+    let call = member.connector.report_volumes(&addr, reports);
+    let (mut messages, volume) = (call.await.unwrap(), "data");
+    let list = next(&mut messages).await;
+    assert!(matches!(list, FromLeader::Orders(list) if list.index > 0));
+    let granted = Answer::Standbys(standby::Orders::default());
+    let cases = [
+        (copies(volume), Answer::Recorded),
+        (unordered_prune(), Answer::Refused),
+        (stale_move(), Answer::Recorded),
+        (standbys(), granted),
+    ];
+    for (number, (part, expected)) in (1..).zip(cases) {
+        report.send_modify(|report| drop(report.parts.insert(number, Arc::new(part))));
+        let answer = loop {
+            if let answer @ FromLeader::Answer(..) = next(&mut messages).await {
+                break answer;
             }
-        }
-        .unwrap();
-        let list = next(&mut messages).await;
-        assert!(matches!(list, FromLeader::Orders(list) if list.index > 0));
-        let granted = Answer::Standbys(standby::Orders::default());
-        let cases = [
-            (copies(volume), Answer::Recorded),
-            (unordered_prune(), Answer::Refused),
-            (stale_move(), Answer::Recorded),
-            (standbys(), granted),
-        ];
-        for (number, (part, expected)) in (1..).zip(cases) {
-            report.send_modify(|report| drop(report.parts.insert(number, Arc::new(part))));
-            let answer = loop {
-                if let answer @ FromLeader::Answer(..) = next(&mut messages).await {
-                    break answer;
-                }
-            };
-            assert_eq!(answer, FromLeader::Answer(number, expected));
-        }
-        assert_eq!(recorded_copies(&manager, &member.node), [volume]);
-        assert!(recorded_copies(&manager, &manager.membership().node).is_empty());
+        };
+        assert_eq!(answer, FromLeader::Answer(number, expected));
     }
+    assert_eq!(recorded_copies(&manager, &member.node), [volume]);
+    assert!(recorded_copies(&manager, &manager.membership().node).is_empty());
     worker.swarm.shutdown().await;
     manager.swarm.shutdown().await;
 }
@@ -108,7 +99,7 @@ async fn a_node_has_one_call_about_volumes_at_a_time() {
     let (_report, reports) = watch::channel(Report { port: 0, parts });
     let mut calls = Vec::new();
     for _ in 0..2 {
-        let call = connector.report_volumes(&addr, reports.clone(), Orders::default());
+        let call = connector.report_volumes(&addr, reports.clone());
         let mut messages = call.await.unwrap();
         while next(&mut messages).await != FromLeader::Answer(1, Answer::Recorded) {}
         calls.push(messages);

@@ -3,9 +3,9 @@
 use crate::support::{LIMITS, Swarm};
 use async_trait::async_trait;
 use model::NodeId;
+use peers::VolumeSource;
 use peers::channel::Connection;
-use peers::{MoveStream, VolumeSource};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use test_support::in_time;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
@@ -14,23 +14,15 @@ use wire::pb::peers::{Reply, Request, Signal, VolumeRequest, reply, request};
 /// More than all buffers on the way hold.
 const SIZE: usize = 5 << 20;
 
-/// Answers the receiver's first byte with many of them, and closes. It notes the streams that it serves.
-#[derive(Default)]
-struct Source(Mutex<Vec<MoveStream>>);
+/// Answers the receiver's first byte with many of them, and closes.
+struct Source;
 
 #[async_trait]
 impl VolumeSource for Source {
-    async fn open(
-        &self,
-        node: &NodeId,
-        id: &str,
-        volume: &str,
-        stream: MoveStream,
-    ) -> Result<UnixStream, String> {
+    async fn open(&self, node: &NodeId, id: &str, volume: &str) -> Result<UnixStream, String> {
         if (node.as_str(), id, volume) != ("receiver", "move1", "data") {
             return Err(format!("not for {node}"));
         }
-        self.0.lock().unwrap().push(stream);
         let (mut own, relayed) = UnixStream::pair().unwrap();
         tokio::spawn(async move {
             let byte = own.read_u8().await.unwrap();
@@ -45,10 +37,7 @@ async fn a_volume_reaches_the_node_of_the_certificate_completely() {
     let swarm = Swarm::new();
     let listener = peers::channel::listen(([127, 0, 0, 1], 0).into()).unwrap();
     let addr = listener.local_addr().unwrap().to_string();
-    let source = swarm
-        .node("source")
-        .peers
-        .with_volumes(Arc::new(Source::default()));
+    let source = swarm.node("source").peers.with_volumes(Arc::new(Source));
     tokio::spawn(source.serve(listener));
     let (from, other, receiver) = ("source".into(), swarm.node("other"), swarm.node("receiver"));
 
@@ -69,20 +58,13 @@ async fn a_volume_reaches_the_node_of_the_certificate_completely() {
 }
 
 #[tokio::test]
-async fn a_source_serves_rounds_unless_the_receiver_is_older() {
+async fn a_source_refuses_a_receiver_that_takes_no_rounds() {
     let swarm = Swarm::new();
     let listener = peers::channel::listen(([127, 0, 0, 1], 0).into()).unwrap();
     let addr = listener.local_addr().unwrap().to_string();
-    let (served, receiver) = (Arc::new(Source::default()), swarm.node("receiver"));
-    let source = swarm.node("source").peers.with_volumes(served.clone());
+    let receiver = swarm.node("receiver");
+    let source = swarm.node("source").peers.with_volumes(Arc::new(Source));
     tokio::spawn(source.serve(listener));
-
-    let from = "source".into();
-    let opened = receiver
-        .peers
-        .open_volume(&from, &addr, "move1", "data")
-        .await;
-    assert_eq!(opened.unwrap().stream(), MoveStream::Rounds);
 
     let older = Connection::open(&receiver.credentials, "source", &addr, LIMITS.stall).await;
     let mut older = older.unwrap();
@@ -93,15 +75,12 @@ async fn a_source_serves_rounds_unless_the_receiver_is_older() {
     }));
     older.send(&Request { kind }).await.unwrap();
     let answer = older.receive::<Reply>().await.unwrap().kind;
-    assert_eq!(answer, Some(reply::Kind::Volume(Signal {})));
-    assert_eq!(
-        *served.0.lock().unwrap(),
-        [MoveStream::Rounds, MoveStream::Older]
-    );
+    let why = model::feature::refusal_below_floor("receiver", "");
+    assert_eq!(answer, Some(reply::Kind::Refused(why)));
 }
 
 #[tokio::test]
-async fn a_receiver_recognizes_an_older_source_by_its_answer() {
+async fn a_receiver_refuses_a_source_that_sends_no_rounds() {
     let swarm = Swarm::new();
     let listener = peers::channel::listen(([127, 0, 0, 1], 0).into()).unwrap();
     let addr = listener.local_addr().unwrap().to_string();
@@ -124,5 +103,6 @@ async fn a_receiver_recognizes_an_older_source_by_its_answer() {
         receiver.peers.open_volume(&from, &addr, "move1", "data"),
         older
     );
-    assert_eq!(opened.unwrap().stream(), MoveStream::Older);
+    let why = model::feature::refusal_below_floor("source", "");
+    assert_eq!(opened.err().unwrap().to_string(), why);
 }

@@ -2,11 +2,10 @@
 
 use crate::any::{copies, move_orders, move_report, texts, volume_backups};
 use model::volume::orders::{Answer, FromLeader, MAX_PARTS, Orders, Part, Report};
-use model::{volume::moves, volume::standby};
+use model::volume::standby;
 use proptest::prelude::*;
 use std::sync::Arc;
 use wire::DecodeError;
-use wire::older::{JoinedLists, list_of_backups, list_of_moves};
 use wire::pb::volume_orders as pb;
 use wire::volume_orders::{decode_report, encode_report};
 
@@ -55,34 +54,6 @@ proptest! {
         prop_assert!(decode_report(again.clone(), &none).is_err());
         prop_assert_eq!(decode_report(again, &report).unwrap(), report);
     }
-
-    #[test]
-    fn the_two_lists_of_an_older_leader_have_all_orders(orders in orders()) {
-        let orders = Orders { disposals: Vec::new(), ..orders };
-        let mut joined = JoinedLists::new(Orders::default());
-        joined.take_backups(list_of_backups(&orders)).unwrap();
-        prop_assert_eq!(joined.take_moves(list_of_moves(&orders)).unwrap(), orders);
-    }
-}
-
-#[test]
-fn neither_list_of_an_older_leader_goes_back() {
-    let list = |index, name: &str| Orders {
-        index,
-        moves: vec![moves::Order::Discard {
-            id: "move".into(),
-            volume: name.into(),
-        }],
-        repositories: [(name.into(), Default::default())].into(),
-        ..Orders::default()
-    };
-    let (stale, known) = (list(9, "stale"), list(10, "known"));
-    let mut joined = JoinedLists::new(known.clone());
-    assert_eq!(joined.take_moves(list_of_moves(&stale)).unwrap(), known);
-    assert_eq!(joined.take_backups(list_of_backups(&stale)).unwrap(), known);
-    joined.take_moves(list_of_moves(&list(12, "new"))).unwrap();
-    let overtaken = joined.take_backups(list_of_backups(&list(11, "new")));
-    assert_eq!(overtaken.unwrap(), list(12, "new"));
 }
 
 #[test]

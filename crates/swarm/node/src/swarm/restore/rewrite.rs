@@ -7,7 +7,7 @@ use model::backup::{Backups, Recovery};
 use model::cluster::{JoinSecret, RootCa};
 use model::snapshot::Snapshot;
 use model::{
-    Cluster, ClusterId, Feature, IdSource, Meta, Node, NodeState, NodeStatus, Role, Service, Task,
+    Cluster, ClusterId, IdSource, Meta, Node, NodeState, NodeStatus, Role, Service, Task,
     TaskState, Timestamp, id,
 };
 use std::sync::Arc;
@@ -183,17 +183,12 @@ pub(super) fn rewrite(
         audit,
         requests: Vec::new(),
         failures: Vec::new(),
-        // Under a hold, the restored swarm has an older format. Its hosts report their capacities again.
+        // The hosts report their capacities again.
         weights: model::usage::Weights {
-            services: (weights.services.into_iter())
-                .filter(|_| model::Feature::Weights.is_in(new_swarm.format))
-                .collect(),
+            services: weights.services,
             capacities: Default::default(),
         },
-        relocations: match model::Feature::Relocations.is_in(new_swarm.format) {
-            true => relocations,
-            false => Vec::new(),
-        },
+        relocations,
         removed,
         time,
         format: new_swarm.format,
@@ -322,10 +317,6 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster, hosts_lost: bool) -> Vec<
         nodes.map(|node| node.hostname()).collect()
     };
     list("Workers that are expected to reconnect", hosts(&is_awaited));
-    list(
-        "Workers with starling 0.2.0 or older, which find a manager only at a former address and lose newer tasks",
-        hosts(&|node| is_awaited(node) && !node.has(Feature::Restore)),
-    );
     let lost = match hosts_lost {
         true => "Hosts that are declared lost, whose tasks are replaced",
         false => "Former managers and nodes that were down, whose tasks are replaced",
