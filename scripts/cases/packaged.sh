@@ -26,7 +26,6 @@ export_test_tools
 host_tests swarm main_path::
 host_tests swarm released::
 host_tests swarm upgrade::
-host_tests swarm standbys::sync::upgrade::
 host_tests swarm durability::
 host_tests swarm volume_use::
 host_tests swarm volume_backups::

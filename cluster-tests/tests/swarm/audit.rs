@@ -32,21 +32,6 @@ fn container_of(host: &Host, service: &str) -> Result<String> {
     })
 }
 
-/// Part of the rolling upgrade, on an upgraded manager that has handled writes.
-pub(crate) fn is_refused_beside_older_managers(manager: &Host) -> Result<()> {
-    let create = format!("service create -d --no-resolve-image --monitor-socket {SOCKET} {IMAGE}");
-    for (line, name) in [("audit", "audit log"), (&create, "monitor socket")] {
-        let refusal = manager.cli_refuses(line, &[])?;
-        ensure!(
-            refusal.contains(name) && refusal.contains("upgrade"),
-            "{refusal}"
-        );
-    }
-    let local = records(manager, "--local")?;
-    ensure!(local.contains("root service.remove plain"), "{local}");
-    Ok(())
-}
-
 fn deployer(cluster: &Cluster) -> Result<()> {
     let (manager, worker) = (cluster.host("m1"), cluster.host("w1"));
     let (dir, starling) = (cluster.dir().display(), worker.binary()?.display());

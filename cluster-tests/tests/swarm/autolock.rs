@@ -235,10 +235,7 @@ fn managers_are_locked_and_unlocked_while_their_tasks_serve() -> Result<()> {
 }
 
 #[test]
-fn an_older_daemon_leaves_the_locked_files_as_they_are() -> Result<()> {
-    let Some(older) = released("0.2.0") else {
-        return Ok(());
-    };
+fn a_locked_manager_says_so_in_ping_and_info() -> Result<()> {
     let builder = Cluster::builder().managers(1).workers(0);
     let cluster = builder.without_swarm().without_image().start()?;
     let host = cluster.host("m1");
@@ -252,12 +249,5 @@ fn an_older_daemon_leaves_the_locked_files_as_they_are() -> Result<()> {
     ensure!(answer.to_lowercase().contains("swarm: locked"), "{answer}");
     says(host, "starling info", "The key has the fingerprint")?;
     sh(host, &format!("echo {key} | starling swarm unlock"))?;
-    host.stop_daemon()?;
-    let digests = || sh(host, "find data/swarm -type f | sort | xargs sha256sum");
-    let before = digests()?;
-    host.start()?;
-    host.upgrade(&older)?;
-    is(host, "error", "the key of this node is unusable")?;
-    ensure!(digests()? == before);
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! A rolling upgrade from each released binary to this one, under load.
+//! A rolling upgrade from the previous release to this one, under load.
 
+mod floor;
 mod hold;
 mod protected;
 mod stack;
@@ -24,53 +25,13 @@ const PUBLISHED: u16 = 8000;
 const REPLICAS: usize = 10;
 /// Short compared to the restart of a daemon, so that writes meet each one.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
-/// Any public key of age.
-const TURN_CLAIMS_ON: &str = "swarm update --volume-claims";
 
 #[test]
-fn from_0_1_0() -> Result<()> {
-    no_write_is_lost_and_no_container_restarts("0.1.0")
-}
-
-#[test]
-fn from_0_2_0() -> Result<()> {
-    no_write_is_lost_and_no_container_restarts("0.2.0")
-}
-
-#[test]
-fn from_0_3_0() -> Result<()> {
-    no_write_is_lost_and_no_container_restarts("0.3.0")
-}
-
-#[test]
-fn from_0_4_0() -> Result<()> {
-    no_write_is_lost_and_no_container_restarts("0.4.0")
-}
-
-#[test]
-fn from_0_5_0() -> Result<()> {
-    no_write_is_lost_and_no_container_restarts("0.5.0")
-}
-
-#[test]
-fn from_0_6_0() -> Result<()> {
-    no_write_is_lost_and_no_container_restarts("0.6.0")
-}
-
-#[test]
-fn from_0_7_0_and_later() -> Result<()> {
-    for version in &stored::releases()[6..] {
-        no_write_is_lost_and_no_container_restarts(version)?;
-    }
-    Ok(())
-}
-
-fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
+fn no_write_is_lost_and_no_container_restarts() -> Result<()> {
+    let version = *stored::releases().last().context("no release")?;
     let Some(released) = test_support::released(version) else {
         return Ok(());
     };
-    let has_networks = version != "0.1.0";
-    let has_claims = has_networks && version != "0.2.0";
     let story = Story::begin(&format!("a rolling upgrade from {version}"));
     let new = Daemon::starling()?;
     let new = new.binary()?;
@@ -87,24 +48,16 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
     let web = Service::named("web").replicas(REPLICAS as u64);
     web.create(&cluster.host("m1").api())?;
     let before = settled(&cluster.host("m1").api(), "web", REPLICAS, DEADLINE)?;
-    if has_networks {
-        story.step("a published service on an overlay network", || {
-            publish(&cluster)
-        })?;
-    }
-    let has_standbys = has_claims && version != "0.3.0";
-    let has_encryption = has_standbys && version != "0.4.0";
-    if has_encryption {
-        cluster
-            .host("m1")
-            .cli_words("swarm update --encrypt", &[])?;
-        is_encrypted(&cluster)?;
-    }
-    let mut site = has_standbys
-        .then(|| protected::Site::start(&cluster))
-        .transpose()?;
+    story.step("a published service on an overlay network", || {
+        publish(&cluster)
+    })?;
+    cluster
+        .host("m1")
+        .cli_words("swarm update --encrypt", &[])?;
+    is_encrypted(&cluster)?;
+    let mut site = protected::Site::start(&cluster)?;
     let containers = containers(&cluster);
-    let mut database = has_claims.then(|| Database::start(&cluster)).transpose()?;
+    let mut database = Database::start(&cluster)?;
     let writers = Writers::paced(&cluster, "upgrade", WRITE_PAUSE);
     let leader = cluster.leader()?.name().to_owned();
     // Upgrade the leader in the middle, so that each version follows a leader of the other version.
@@ -113,42 +66,21 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
     let mut order = others;
     order.splice(1..1, leaders);
     let first = order[0];
-    let mut old_managers: BTreeSet<_> = cluster.managers().map(Host::name).collect();
     for (pass, host) in (1..).zip(order) {
         story.step(&format!("upgrade {}", host.name()), || {
             upgrade(&cluster, host, new)?;
-            if old_managers.remove(host.name()) {
-                check_feature_gates(
-                    host,
-                    pass,
-                    !has_networks && !old_managers.is_empty(),
-                    !has_networks,
-                )?;
-                if !has_claims && !old_managers.is_empty() {
-                    new_features_are_refused(host)?;
-                    crate::audit::is_refused_beside_older_managers(host)?;
-                }
+            traffic_flows(&cluster)?;
+            is_encrypted(&cluster)?;
+            site.is_served_and_protected()?;
+            // To an upgraded host under the old leader, to an old host under a new one, and back.
+            match pass {
+                1 | 5 => database.move_to(&cluster, first)?,
+                3 => database.move_to(&cluster, cluster.host("w2"))?,
+                _ => database.has_its_data(&cluster)?,
             }
-            if has_networks {
-                traffic_flows(&cluster)?;
-            }
-            if has_encryption {
-                is_encrypted(&cluster)?;
-            }
-            if let Some(site) = &mut site {
-                site.is_served_and_protected()?;
-            }
-            if let Some(database) = &mut database {
-                // To an upgraded host under the old leader, to an old host under a new one, and back.
-                match pass {
-                    1 | 5 => database.move_to(&cluster, first)?,
-                    3 => database.move_to(&cluster, cluster.host("w2"))?,
-                    _ => database.has_its_data(&cluster)?,
-                }
-                // The site's hosts are old under a new leader in the third pass. This is the opposite case.
-                if pass == 1 && has_standbys {
-                    protected::gets_a_backup_and_a_standby(&cluster, "db", "data")?;
-                }
+            // The site's hosts are old under a new leader in the third pass. This is the opposite case.
+            if pass == 1 {
+                protected::gets_a_backup_and_a_standby(&cluster, "db", "data")?;
             }
             Ok(())
         })?;
@@ -170,30 +102,9 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
         ensure!(gone.is_empty(), "containers that ended: {gone:?}");
         Ok(())
     })?;
-    story.step("the refused features are accepted now", || {
-        let manager = cluster.follower()?;
-        check_feature_gates(manager, 0, false, false)?;
-        if has_claims {
-            return Ok(());
-        }
-        let spec = &manager.api().get("/swarm")?["Spec"];
-        ensure!(
-            spec["Starling"].is_null(),
-            "the upgrade enabled claims: {spec}"
-        );
-        if has_networks {
-            // Nodes report their keys once no manager is too old to record them.
-            eventually("a rotation of the CA", DEADLINE, || {
-                manager.cli_words("swarm ca --rotate", &[])
-            })?;
-        }
-        manager.cli_words(TURN_CLAIMS_ON, &[]).map(drop)
+    story.step("the old version's backup and standby work", || {
+        site.recovers()
     })?;
-    if let Some(site) = &mut site {
-        story.step("the old version's backup and standby work", || {
-            site.recovers()
-        })?;
-    }
     cluster.take_down()
 }
 
@@ -237,27 +148,6 @@ impl Database {
         })?;
         serves(&cluster.host("m1").api(), "db", 1, DEADLINE).map(drop)
     }
-}
-
-fn new_features_are_refused(manager: &Host) -> Result<()> {
-    for (line, word) in [
-        (TURN_CLAIMS_ON, "volume claims"),
-        ("swarm update --autolock", "autolock"),
-        ("swarm ca --rotate", "CA rotation"),
-        ("swarm update --api-port 2376", "api port"),
-        ("service update -d --host-wait 1m web", "host wait"),
-        ("service update -d --stop-delay 1m web", "stop delay"),
-        (
-            "service create -d --no-resolve-image --schedule @daily nightly",
-            "schedule",
-        ),
-    ] {
-        // The wording depends on the version of the leader.
-        let refusal = manager.cli_refuses(line, &[])?;
-        let is_named = refusal.contains(word) && refusal.contains("upgrade");
-        ensure!(is_named, "{line}: {refusal}");
-    }
-    manager.cli_words("volume ls --cluster", &[]).map(drop)
 }
 
 fn publish(cluster: &Cluster) -> Result<()> {
@@ -332,60 +222,6 @@ fn upgrade(cluster: &Cluster, host: &Host, binary: &Path) -> Result<()> {
         ensure!(ids(&now) != ids(&first), "{}", summary(&api, &name)?);
         Ok::<_, anyhow::Error>(())
     })
-}
-
-/// Checks that features that 0.1.0 hosts would drop are refused by name under any leader, and that the rest works.
-fn check_feature_gates(
-    manager: &Host,
-    pass: u16,
-    old_managers: bool,
-    old_hosts: bool,
-) -> Result<()> {
-    let create = "service create -d --no-resolve-image --replicas 0";
-    for known in [
-        format!(
-            "{create} --name plain --network host --log-driver json-file --log-opt max-size=1m {IMAGE}"
-        ),
-        "service update -d --force plain".into(),
-        "service rm plain".into(),
-        "node update --label-add seen=yes w1".into(),
-        "swarm update --task-history-limit 4".into(),
-        "network ls".into(),
-        "network create near".into(),
-        "network rm near".into(),
-    ] {
-        manager.docker_words(&known, &[])?;
-    }
-    let with = |flags: &str| format!("{create} {flags} {IMAGE}");
-    for (new, word, is_refused) in [
-        (with("--depends-on web"), "depends on", old_managers),
-        (
-            with("--dry-run --depends-on web"),
-            "depends on",
-            old_managers,
-        ),
-        (with(&format!("-p {}:80", 8080 + pass)), "ports", old_hosts),
-        (with("--network bridge"), "networks", old_hosts),
-        (with("--host up:host-gateway"), "host-gateway", old_hosts),
-        (with("--log-driver local"), "log driver", old_hosts),
-        (
-            format!("network create -d overlay far-{pass}"),
-            "network",
-            old_managers,
-        ),
-    ] {
-        if is_refused {
-            let refusal = manager.cli_refuses(&new, &[])?;
-            ensure!(
-                refusal.contains(word) && refusal.contains("upgrade"),
-                "{new}: {refusal}"
-            );
-        } else {
-            // The leader may not know about the last upgrade yet.
-            eventually(&new, DEADLINE, || manager.cli_words(&new, &[]))?;
-        }
-    }
-    Ok(())
 }
 
 /// Containers of the service, each with its first process.

@@ -4,7 +4,6 @@ mod costs;
 mod damage;
 mod everyday;
 mod faults;
-mod upgrade;
 
 use std::fs;
 use std::time::{Duration, Instant};

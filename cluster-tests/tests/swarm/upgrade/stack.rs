@@ -6,7 +6,7 @@ use std::fs;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::{says, sh};
 use cluster_tests::hosts::service::{ids, serves};
-use cluster_tests::hosts::{Cluster, Daemon, Host, IMAGE, Story, eventually};
+use cluster_tests::hosts::{Cluster, Daemon, Host, IMAGE, eventually};
 use test_support::DEADLINE;
 
 const FILE: &str = r#"
@@ -58,7 +58,7 @@ impl<'a> Shop<'a> {
         Ok(Shop(cluster))
     }
 
-    fn manager(&self) -> Result<&'a Host> {
+    pub(super) fn manager(&self) -> Result<&'a Host> {
         self.0
             .managers()
             .find(|it| it.is_up())
@@ -88,7 +88,7 @@ impl<'a> Shop<'a> {
         Ok(all)
     }
 
-    fn host_names(&self) -> Result<String> {
+    pub(super) fn host_names(&self) -> Result<String> {
         let both =
             "starling service exec shop_web hostname && starling service exec shop_db hostname";
         eventually("the host names", DEADLINE, || sh(self.manager()?, both))
@@ -102,7 +102,7 @@ impl<'a> Shop<'a> {
     }
 
     /// Waits until the standby is in step, and returns the primary.
-    fn in_step(&self) -> Result<&'a Host> {
+    pub(super) fn in_step(&self) -> Result<&'a Host> {
         eventually("the standby is in step", DEADLINE, || {
             let claim = self.claim("shop_dir.data")?;
             ensure!(claim["Standbys"]["Members"][0]["InStep"] == true, "{claim}");
@@ -118,7 +118,7 @@ impl<'a> Shop<'a> {
     }
 
     /// Waits for a new row, and checks that the volume has all that were acknowledged.
-    fn writes_and_has_lost_nothing(&self) -> Result<()> {
+    pub(super) fn writes_and_has_lost_nothing(&self) -> Result<()> {
         let before = self.acknowledged()?;
         let (acknowledged, stored) = eventually("a new row", DEADLINE, || {
             let now = self.acknowledged()?;
@@ -135,11 +135,15 @@ impl<'a> Shop<'a> {
         Ok(())
     }
 
+    /// On a busy machine, a daemon's restart takes longer than a failover waits. The next deploy resets the label.
+    pub(super) fn delay_failovers(&self) -> Result<()> {
+        let patient = "service update -d --label-add starling.standby=sync=write,failover=auto,failover-after=5m shop_db";
+        self.manager()?.cli_words(patient, &[]).map(drop)
+    }
+
     /// Gives one host after the other this daemon, the leader second. No task may be replaced, and no row lost.
     pub(super) fn outlives_the_change_to(&self, daemon: &Daemon) -> Result<()> {
-        // On a busy machine, a daemon's restart takes longer than a failover waits. The next deploy resets the label.
-        let patient = "service update -d --label-add starling.standby=sync=write,failover=auto,failover-after=5m shop_db";
-        self.manager()?.cli_words(patient, &[])?;
+        self.delay_failovers()?;
         let (before, leader) = (self.tasks()?, self.0.leader()?);
         let mut order = Vec::from_iter(self.0.hosts().filter(|it| it.name() != leader.name()));
         order.insert(1, leader);
@@ -163,32 +167,4 @@ impl<'a> Shop<'a> {
         self.in_step()?.crash()?;
         self.writes_and_has_lost_nothing()
     }
-}
-
-#[test]
-fn a_protected_stack_of_0_6_0_keeps_its_tasks_and_its_writes() -> Result<()> {
-    let Some((cluster, _)) = managers_of("0.6.0")? else {
-        return Ok(());
-    };
-    let story = Story::begin("a rolling upgrade under a protected stack");
-    let shop = Shop::prepare(&cluster)?;
-    story.step("0.6.0 deploys it", || shop.deploy("first"))?;
-    let names = shop.host_names()?;
-    story.step("all hosts are upgraded", || {
-        shop.outlives_the_change_to(&Daemon::starling()?)?;
-        shop.serves("first")
-    })?;
-    story.step("this version deploys it", || {
-        // Before any deploy, the new task has its name from the one of 0.6.0.
-        let restart = "service update --force --detach=false shop_web";
-        shop.manager()?.cli_words(restart, &[])?;
-        let tasks = shop.tasks()?;
-        shop.deploy("first")?;
-        ensure!(shop.tasks()? == tasks, "the unchanged file replaced a task");
-        shop.deploy("second")
-    })?;
-    story.step("its standby takes over", || shop.survives_its_host())?;
-    let now = shop.host_names()?;
-    ensure!(now == names, "the host names were {names}, and are {now}");
-    cluster.take_down()
 }
