@@ -11,7 +11,7 @@ use cluster_tests::hosts::service::{ids, settled};
 use cluster_tests::hosts::visitors::Visitors;
 use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
 use serde_json::{Value, json};
-use test_support::{DEADLINE, released};
+use test_support::DEADLINE;
 
 const PORT: u16 = 8080;
 const SECRET: &str = "correct-horse-battery";

@@ -278,3 +278,16 @@ async fn a_stopping_daemon_waits_until_its_shutdown_is_committed() {
     assert!(again.is_err());
     agent.shutdown().await;
 }
+
+#[tokio::test]
+async fn the_agent_refuses_a_leader_below_the_floor() {
+    let manager = Manager::start(SessionResponse::Lead).await;
+    let agent = Node::default().start(&[&manager.addr]).await;
+    let (old, _) = manager.hello().await;
+    old.send(pb::to_agent::Message::Welcome(pb::Welcome::default()))
+        .await;
+    let why = model::feature::refusal_below_floor(&manager.addr, "");
+    let mut status = agent.status();
+    let refused = status.wait_for(|it| it.error == why && it.leader.is_none() && !it.refused);
+    assert!(test_support::in_time("the refusal", refused).await.is_ok());
+}
