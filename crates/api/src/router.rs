@@ -136,6 +136,11 @@ pub(crate) fn is_for_managers(route: &Route, method: &str, uri: &Uri) -> bool {
     access == route::Access::Manager
 }
 
+/// Whether a request that is forwarded to a node connects to a port there.
+pub(crate) fn forwards_port(method: &str, uri: &Uri) -> bool {
+    resolve(Peer::Client, method, uri).0.name == "container.forward"
+}
+
 /// The decoded segments of a path, without the version prefix.
 pub(crate) fn segments(uri: &Uri) -> Vec<String> {
     let path = version::split(uri.path()).map_or(uri.path(), |(_, path)| path);

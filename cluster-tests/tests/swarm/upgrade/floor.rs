@@ -1,6 +1,6 @@
 //! Hosts of a release that may not share a swarm with this one.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster_tests::hosts::registries::{says, sh};
 use cluster_tests::hosts::{Daemon, Host, Story, eventually};
 use test_support::DEADLINE;
@@ -50,8 +50,8 @@ fn managers_below_the_floor_are_refused_by_name_until_they_are_upgraded() -> Res
         return Ok(());
     };
     let (story, leader) = (Story::begin("older managers"), cluster.leader()?);
-    let mut others = cluster.hosts().filter(|it| it.name() != leader.name());
-    let (first, last) = others.next().zip(others.next()).context("too few hosts")?;
+    let others = Vec::from_iter(cluster.hosts().filter(|it| it.name() != leader.name()));
+    let (first, last) = (others[0], others[1]);
     let refusal = |host: &Host| format!("node {} runs starling {VERSION}", host.name());
     story.step("one upgraded manager takes nothing from the leader", || {
         first.replace_daemon(Daemon::starling()?)?;

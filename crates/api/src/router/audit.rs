@@ -15,7 +15,7 @@ use api_types::{StringMap, Timestamp};
 use http::{HeaderValue, Method, StatusCode, Uri};
 use model::NodeId;
 use model::audit::object_name;
-use model::control::{ControlError, Query, TaskSelector, Write};
+use model::control::{Query, TaskSelector, Write};
 use std::time::Duration;
 
 /// The header in which a manager tells a node for whom it forwards a request.

@@ -4,7 +4,7 @@ use super::nodes;
 use crate::body::{self, Body, RequestBody};
 use crate::hijack::{LINGER, pass_output};
 use crate::router::Call;
-use crate::{Api, ApiError, query, scope};
+use crate::{Api, ApiError, query, scope, version};
 use futures_util::TryStreamExt;
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, StreamBody};
@@ -55,6 +55,7 @@ pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     let node = nodes::find(api, &target.node).await?.node;
     let mut headers = call.headers;
     let body = scope::exec::admit(api, &node.id, &target.uri, &mut headers, call.body).await?;
+    let is_port = crate::router::forwards_port(call.method.as_str(), &target.uri);
     crate::router::audit::forwarded(api, &node.id, &call.method, &target.uri).await?;
     let mut request = Request::new(body);
     *request.method_mut() = call.method;

@@ -12,7 +12,7 @@ use http::{Response, StatusCode};
 use model::control::{Query, Selector, Write, Written};
 use model::plan::WritePlan;
 use model::replicas::Replicas;
-use model::{Service, ServiceId, ServiceSpec, Task};
+use model::{Service, ServiceId, ServiceSpec};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

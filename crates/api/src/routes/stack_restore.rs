@@ -8,7 +8,7 @@ use crate::router::Call;
 use crate::{Api, ApiError};
 use api_types::stack_restore as sent;
 use http::{Response, StatusCode};
-use model::control::{Found, Query, Selector};
+use model::control::{Found, Query};
 use model::stack::{RestoredVolume, Stack, StackRestore};
 use model::volume::moves::retired_name;
 use model::{NodeState, Timestamp};

@@ -384,6 +384,7 @@ async fn objection_to_claim(api: &Api, name: &str) -> Result<Option<String>, Api
 
 /// Sends the request to the same route of a node.
 pub(super) async fn forward(call: Call, node: &Node) -> Result<Response<Body>, ApiError> {
+    let host = node.hostname();
     let mut request = Request::new(node_engine::streamed(call.body));
     *request.method_mut() = call.method;
     *request.uri_mut() = call.uri;

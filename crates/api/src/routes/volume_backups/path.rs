@@ -9,7 +9,7 @@ use crate::routes::{node_engine, volume_archives};
 use api_types::volume_backup::RestoredPath;
 use engine::contents::PathContent;
 use futures_util::TryStreamExt;
-use http::{Request, Response, StatusCode, header};
+use http::{Request, Response, header};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use tokio::io::AsyncRead;

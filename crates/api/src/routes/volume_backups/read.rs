@@ -123,6 +123,7 @@ pub(super) async fn send(
     action: &str,
     sent: &types::Access,
 ) -> Result<Response<Body>, ApiError> {
+    let host = node.hostname();
     let query = call.uri.query().unwrap_or_default();
     let uri = format!("/repositories/{volume}/{action}?{query}").parse();
     let mut request = Request::new(body::json_bytes(sent));

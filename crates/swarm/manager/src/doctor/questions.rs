@@ -118,8 +118,8 @@ pub(super) fn probe_plan(
     let names = names(view);
     for node in view.nodes() {
         let name = names[&node.id].clone();
-        let capabilities = presence_ports.get(&node.id);
-        let (Some(presence), NodeState::Ready) = (capabilities, node.status.state) else {
+        let session = presence_ports.get(&node.id);
+        let (Some(presence), NodeState::Ready) = (session, node.status.state) else {
             plan.absent.push(Absent {
                 name,
                 state: node.status.state,

@@ -10,7 +10,7 @@ pub(crate) use exchange::TunnelBroker;
 
 use crate::Connector;
 use crate::control::forward::classify_status;
-use crate::control::{Failed, LEADER_WAIT, LeaderChannel, Route};
+use crate::control::{LEADER_WAIT, LeaderChannel, Route};
 use model::NodeId;
 use model::control::ControlError;
 use std::io;
@@ -18,8 +18,8 @@ use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 use wire::pb::tunnel::Chunk;
 use wire::pb::tunnel::tunnel_client::TunnelClient;
 
