@@ -200,10 +200,10 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let tasks = executor::Tasks::new(engine.clone());
     let kept_logs = tasks.kept_logs().clone();
     isolation::plain::spawn(kept_logs.maintain(config.kept_logs, host.disk_space.subscribe()));
-    let backups = node::Backups::new(engine.clone(), swarm.clone(), host.local_backups.clone());
-    let schedule = backups.clone().keep_schedule();
+    let backups = swarm.volume_backups(engine.clone(), host.local_backups.clone());
+    let schedule = backups.clone().keep_schedule(swarm.membership());
     isolation::plain::spawn(stop.clone().run_until_cancelled_owned(schedule));
-    let servers = node::tend_servers_alone(engine.clone(), swarm.clone());
+    let servers = node::tend_servers_alone(engine.clone(), swarm.membership());
     isolation::plain::spawn(stop.clone().run_until_cancelled_owned(servers));
     let parts = Parts {
         backups: backups.clone(),

@@ -10,8 +10,8 @@
 //! | Decides the next step, and the orders | `leader::volumes` |
 //! | Refuses a step that has become stale | `store::apply` |
 //! | Keeps tasks with their volumes | `scheduler::place::tied`, `orchestrator::claims` |
-//! | Carries reports and orders | `manager::volume_orders`, `node::volume_link` |
-//! | Obeys the orders | `node::{moves, standbys, backups}` |
+//! | Carries reports and orders | `manager::volume_orders`, `volume_agent::volume_link` |
+//! | Obeys the orders | `volume_agent::{moves, standbys, backups}` |
 //! | Copies the files | `engine::volumes`, with `volume_copy` |
 //! | Tests all of them together, under faults | `sim::volumes` |
 

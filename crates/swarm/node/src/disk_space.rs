@@ -7,10 +7,8 @@ mod users;
 use engine::Engine;
 use metrics::Page;
 use model::doctor::Problem;
-use nix::errno::Errno;
 use notation::units::binary_size;
 use reserve::Reserve;
-use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -47,16 +45,6 @@ const NEARLY_FULL: Level = Level {
 
 /// A file that each data root has.
 const PROBED: &str = "engine-id";
-
-/// Whether the error comes from a disk or a file system that has failed, rather than from a lack of resources.
-pub(crate) fn is_disk_failure(error: &io::Error) -> bool {
-    use Errno::{EBADMSG, EIO, ENODEV, ENXIO, EROFS, EUCLEAN};
-    let errno = error.raw_os_error().map(Errno::from_raw);
-    matches!(
-        errno,
-        Some(EIO | EROFS | EUCLEAN | EBADMSG | ENODEV | ENXIO)
-    )
-}
 
 /// Bytes or inodes. A file system without a limit has a total of 0.
 #[derive(Clone, Copy)]
@@ -111,7 +99,10 @@ impl DiskSpace {
         let opened = std::fs::File::options()
             .write(true)
             .open(self.root.join(PROBED));
-        let (error, root) = (opened.err().filter(is_disk_failure)?, self.root.display());
+        let (error, root) = (
+            opened.err().filter(volume_agent::is_disk_failure)?,
+            self.root.display(),
+        );
         if self
             .is_nearly_full
             .send_if_modified(|was| !std::mem::replace(was, true))

@@ -164,7 +164,7 @@ impl Executor for EngineExecutor {
         let (all, own_disk) = tokio::join!(
             self.start_checks
                 .answer(self.tasks.engine(), self.context(), questions),
-            crate::backups::own_disk::problem(&self.swarm, Some(&self.node))
+            crate::backup_disk::problem(&self.swarm, Some(&self.node))
         );
         Some(Answers {
             all,

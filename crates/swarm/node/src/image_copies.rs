@@ -1,6 +1,5 @@
 //! This node's part in the directory of images: it reports what it holds, and makes the copies that the leader orders.
 
-mod prefetch;
 mod pull;
 
 use crate::transfers::Fetcher;
@@ -52,7 +51,7 @@ struct Work {
 }
 
 /// Sleeps for a random part of `pause`, at least half, and doubles it. All nodes lose a busy leader at once.
-pub(crate) async fn back_off(pause: &mut Duration) {
+async fn back_off(pause: &mut Duration) {
     sleep(*pause / 2 + backoff::jitter(*pause / 2)).await;
     *pause = LONGEST_PAUSE.min(*pause * 2);
 }

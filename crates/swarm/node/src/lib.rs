@@ -9,7 +9,7 @@
 
 mod address;
 mod announce;
-mod backups;
+mod backup_disk;
 mod ca;
 mod claims;
 mod disk_space;
@@ -21,7 +21,6 @@ mod host;
 mod image_copies;
 pub mod membership;
 pub mod monitor;
-mod moves;
 mod networks;
 mod presence;
 mod problems;
@@ -30,24 +29,21 @@ mod resolver;
 mod routing;
 mod sockets;
 mod standalone_containers;
-mod standbys;
 pub mod swarm;
 mod swarm_backend;
 mod table;
 #[cfg(test)]
 mod tests;
 mod transfers;
-mod volume_link;
 mod volumes;
 
-pub use backups::{Backups, LocalBackups};
 pub use disk_space::DiskSpace;
 pub use host::{Host, HostSettings, unix_nanos};
 pub use peers::PORT as PEER_PORT;
 pub use resolver::resolver_main;
 pub use routing::Routing;
-pub use standbys::tend_servers_alone;
 pub use swarm::Swarm;
 pub use swarm_backend::SwarmBackend;
 pub use table::Table;
+pub use volume_agent::{Backups, LocalBackups, tend_servers_alone};
 pub use volumes::EngineVolumes;

@@ -13,7 +13,6 @@ use crate::standalone_containers::{Link, StandaloneContainers};
 use crate::swarm::Membership;
 use crate::table::Table;
 use crate::transfers::Transfers;
-use crate::volume_link::VolumeLink;
 use agent::{AgentConfig, AgentHandle, ConnectError, Connector, Leave};
 use async_impl::async_impl;
 use backend::LocalState;
@@ -216,7 +215,7 @@ pub fn follow(parts: Parts, stop: CancellationToken) -> BoxFuture<'static, ()> {
                 routing.release().await;
             }
             if now.is_none() && running.is_none() && is_outside() {
-                crate::standbys::leave(&parts.engine, &parts.host.settings().data_root).await;
+                volume_agent::leave(&parts.engine, &parts.host.settings().data_root).await;
             }
             if let Some(running) = running.take() {
                 let removed = now.is_none() && running.agent.status().borrow().refused;
@@ -287,7 +286,7 @@ pub(crate) async fn leave_nothing(tasks: &Tasks, host: &Arc<dyn Host>) {
     let engine = tasks.engine();
     engine.images().set_pinned(Default::default());
     presence::close(engine).await;
-    crate::standbys::leave(engine, &host.settings().data_root).await;
+    volume_agent::leave(engine, &host.settings().data_root).await;
     let dir = host.settings().exec_root.join(networks::DIRECTORY);
     if let Err(error) = networks::clear(&dir, host, engine).await {
         tracing::warn!(
@@ -353,9 +352,9 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     watchers.push(isolation::plain::spawn(
         parts.host.disk_space().clone().follow(parts.engine.clone()),
     ));
-    let volumes = VolumeLink::default();
-    let moves = transfers.moves(parts, volumes.clone(), copies.clone());
-    let standbys = crate::standbys::follow(moves.clone(), Arc::clone(&transfers.standbys));
+    let volumes = volume_agent::VolumeLink::default();
+    let moves = transfers.moves(parts, volumes.clone());
+    let standbys = volume_agent::follow_standbys(moves.clone(), Arc::clone(&transfers.standbys));
     watchers.push(isolation::plain::spawn(standbys));
     watchers.push(isolation::plain::spawn(moves.follow()));
     let backups = parts.backups.clone();

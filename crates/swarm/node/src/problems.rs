@@ -19,7 +19,7 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
     problems.extend(engine.upload_problem());
     problems.extend(host.routing().problems());
     problems.extend(host.local_backups().problems());
-    problems.extend(crate::backups::own_disk::problem(swarm, info.node.as_ref()).await);
+    problems.extend(crate::backup_disk::problem(swarm, info.node.as_ref()).await);
     problems.extend(swarm.user_port_problem());
     problems.extend(swarm.peer_port_problem());
     problems.extend(swarm.set_aside_problem());

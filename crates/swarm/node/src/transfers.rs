@@ -1,11 +1,7 @@
 //! Connects the transfers of images and volumes between nodes to this node's port, engine and leader.
 
 use crate::Swarm;
-use crate::image_copies::Copies;
 use crate::membership::Parts;
-use crate::moves::{Grants, Moves};
-use crate::standbys::StandbyState;
-use crate::volume_link::VolumeLink;
 use agent::{AgentStatus, ProgressFn};
 use async_impl::async_impl;
 use executor::{NotSent, OtherNodes};
@@ -20,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
+use volume_agent::{Grants, Moves, StandbyState, VolumeLink};
 use wire::pb::image_directory::Sources;
 
 /// Asks the leader with which the agent has its session where images are, and which nodes may fetch them.
@@ -135,9 +132,9 @@ impl Transfers {
         Fetcher(self.peers.clone())
     }
 
-    pub(crate) fn moves(&self, parts: &Parts, link: VolumeLink, copies: Copies) -> Moves {
+    pub(crate) fn moves(&self, parts: &Parts, link: VolumeLink) -> Moves {
         let (engine, grants) = (parts.engine.clone(), Arc::clone(&self.grants));
-        Moves::new(engine, link, self.peers.clone(), copies, grants)
+        Moves::new(engine, link, self.peers.clone(), grants)
     }
 
     /// Gives the standbys their last rounds, after this host's tasks have stopped.

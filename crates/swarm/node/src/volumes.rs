@@ -5,13 +5,24 @@ use crate::claims::Claims;
 use api_types::Timestamp;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_impl::async_impl;
-use backend::{Error, ListedVolume, Volumes, WantedVolume};
+use backend::{Error, ListedVolume, LocalState, Volumes, WantedVolume};
 use engine::{Engine, LOCAL_DRIVER, Phase, RemoveError, VolumeError, VolumeRequest, VolumeView};
 use http::StatusCode;
 use notation::error::with_causes;
+use std::sync::Arc;
+use volume_agent::{Backups, LocalBackups};
 
 /// The engine behind the API's trait, and the swarm that may have claimed its volumes.
 pub struct EngineVolumes(pub Engine, pub Swarm);
+
+impl Swarm {
+    /// This host's backups of volumes, which follow their own schedule only outside of a swarm.
+    pub fn volume_backups(&self, engine: Engine, local: LocalBackups) -> Backups {
+        let swarm = self.clone();
+        let is_in_swarm = move || swarm.info().state != LocalState::Inactive;
+        Backups::new(engine, Arc::new(is_in_swarm), local)
+    }
+}
 
 /// Converts to an API error whose text includes all causes.
 fn refused(error: VolumeError) -> Error {

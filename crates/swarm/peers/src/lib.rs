@@ -15,7 +15,7 @@
 //! that it has verified.
 //!
 //! A volume is served only to the node that the leader's order names, on one connection, and only while that order
-//! stands (`node::moves`, `node::standbys`).
+//! stands (`volume_agent::moves`, `volume_agent::standbys`).
 //!
 //! A receiver that waits holds no upload that another image needs. Two nodes never wait for each other; a longer cycle
 //! ends with the time limit of a wait.

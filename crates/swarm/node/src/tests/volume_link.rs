@@ -1,7 +1,6 @@
 //! The call about volumes.
 
 use super::*;
-use crate::volume_link::VolumeLink;
 use ::agent::AgentStatus;
 use futures_util::TryStreamExt;
 use manager::LeaderMessages;
@@ -12,6 +11,7 @@ use std::collections::BTreeMap;
 use test_support::{eventually, in_time};
 use tokio::sync::watch;
 use tonic::Code;
+use volume_agent::VolumeLink;
 
 fn copies(name: &str) -> Part {
     let copy = VolumeCopy {

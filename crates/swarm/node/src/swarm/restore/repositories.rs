@@ -1,7 +1,6 @@
 //! What a restore reads from the repositories of volumes and images.
 
 use super::lost;
-use crate::backups::{images, shown};
 use engine::Engine;
 use futures_util::future::join_all;
 use model::Timestamp;
@@ -136,7 +135,7 @@ pub(super) fn choose(
         lineage: claim.map(|it| it.lineage()).unwrap_or_default(),
     };
     let (all, count) = (
-        Vec::from_iter(found.backups.into_iter().map(shown)),
+        Vec::from_iter(found.backups.into_iter().map(volume_agent::stored_backup)),
         found.damaged.len(),
     );
     let damaged = (count > 0).then(|| format!("{count} of its snapshot files are damaged"));
@@ -244,8 +243,8 @@ pub(super) async fn load_images(state: &Snapshot, engine: &Engine, dry_run: bool
     let access = destination(state).map(|it| backup::repository_access(it, IMAGES_REPOSITORY));
     let missing = match access.filter(|_| !ids.is_empty()) {
         None => Ok(ids.clone()),
-        Some(access) if dry_run => images::lacking(access, ids.clone()).await,
-        Some(access) => images::restore(engine, access, ids.clone()).await,
+        Some(access) if dry_run => volume_agent::lacking_images(access, ids.clone()).await,
+        Some(access) => volume_agent::restore_images(engine, access, ids.clone()).await,
     };
     let (missing, why) = match missing {
         Ok(missing) => (missing, "has no backup: build and deploy it again".into()),

@@ -10,7 +10,6 @@ mod follow;
 pub(crate) mod images;
 mod job;
 mod local;
-pub(crate) mod own_disk;
 mod run;
 mod safeguards;
 mod turns;
@@ -18,7 +17,6 @@ mod unchanged;
 
 pub use local::LocalBackups;
 
-use crate::Swarm;
 use api_types::backup::SavedState;
 use api_types::volume_backup::{File, Files};
 use async_impl::async_impl;
@@ -33,6 +31,7 @@ use model::volume::backup::{
 use repository::ErrorKind;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::UNIX_EPOCH;
 use tokio::io::AsyncRead;
 use turns::Turns;
 
@@ -40,7 +39,7 @@ use turns::Turns;
 #[derive(Clone)]
 pub struct Backups {
     engine: Engine,
-    swarm: Swarm,
+    is_in_swarm: Arc<dyn Fn() -> bool + Send + Sync>,
     local: LocalBackups,
     turns: Turns,
     last: unchanged::LastBackups,
@@ -51,10 +50,14 @@ pub struct Backups {
 
 impl Backups {
     /// Nothing runs until [`Backups::keep_schedule`] is called, or the node follows a leader.
-    pub fn new(engine: Engine, swarm: Swarm, local: LocalBackups) -> Backups {
+    pub fn new(
+        engine: Engine,
+        is_in_swarm: Arc<dyn Fn() -> bool + Send + Sync>,
+        local: LocalBackups,
+    ) -> Backups {
         Backups {
             engine,
-            swarm,
+            is_in_swarm,
             local,
             turns: Turns::default(),
             last: unchanged::LastBackups::default(),
@@ -62,6 +65,11 @@ impl Backups {
             images_examined: Arc::default(),
         }
     }
+}
+
+fn now() -> Timestamp {
+    let since = UNIX_EPOCH.elapsed().unwrap_or_default();
+    Timestamp(i64::try_from(since.as_nanos()).unwrap_or(i64::MAX))
 }
 
 fn refused(error: repository::Error) -> Error {
@@ -83,7 +91,8 @@ fn findings(result: Result<Vec<String>, repository::Error>) -> Result<Findings, 
     Ok(Findings { damage, deleted })
 }
 
-pub(crate) fn shown(backup: repository::Backup) -> StoredBackup {
+/// A repository's backup, as the API lists it.
+pub fn shown(backup: repository::Backup) -> StoredBackup {
     StoredBackup {
         id: backup.id,
         at: backup.description.at,

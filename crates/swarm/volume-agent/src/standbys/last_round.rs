@@ -140,7 +140,7 @@ impl LastRounds {
 
 impl StandbyState {
     /// Sends the last rounds, and waits briefly for the failovers. No container may start on this host any more.
-    pub(crate) async fn hand_over(&self, peers: &Peers) {
+    pub async fn hand_over(&self, peers: &Peers) {
         let mut groups = self.leases.borrow().orders().primaries.clone();
         groups.retain(|group| {
             let volumes = Vec::from_iter(group.volumes.iter().map(|it| it.name.clone()));

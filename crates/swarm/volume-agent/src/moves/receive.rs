@@ -143,7 +143,7 @@ impl Moves {
             biased;
             // An earlier daemon has completed the first pass, and so has got the images.
             () = await_last(order) => {}
-            fetched = self.copies.prefetch(images) => fetched.map_err(io::Error::other)?,
+            fetched = self.prefetch(images) => fetched.map_err(io::Error::other)?,
         }
         let mut resumption = Resumption::new(CONNECT_LIMIT);
         loop {

@@ -2,7 +2,6 @@
 //! standbys follows the orders from this call, and puts its parts into the call's report. So none of that code needs to
 //! know who leads, or to repeat a message.
 
-use crate::image_copies::back_off;
 use agent::AgentStatus;
 use futures_util::stream::TryStreamExt;
 use manager::Connector;
@@ -17,10 +16,12 @@ use tonic::Status;
 /// The first pause before the leader is called again after an error. It is short, because a move or a backup may be keeping
 /// tasks stopped meanwhile.
 pub(crate) const CALL_AGAIN: Duration = Duration::from_millis(200);
+/// The pause doubles up to this.
+const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 
 /// The report and the orders of the call. Cheap to clone.
 #[derive(Clone, Default)]
-pub(crate) struct VolumeLink(Arc<Shared>);
+pub struct VolumeLink(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
@@ -92,13 +93,13 @@ impl VolumeLink {
     /// Reports a part until a leader answers it. Only the answer to this very part counts, so the leader has given it after
     /// this function was called. A part [for one call](Part::is_for_one_call) counts as refused when the next call to a
     /// leader begins.
-    pub(crate) async fn ask(&self, part: Part) -> Answer {
+    pub async fn ask(&self, part: Part) -> Answer {
         let mut reported = self.report(part);
         (&mut reported.answer).await.unwrap_or(Answer::Refused)
     }
 
     /// Calls each leader until the agent stops. `port` is the one on which this node serves volumes.
-    pub(crate) async fn follow(
+    pub async fn follow(
         self,
         managers: Connector,
         mut agent: watch::Receiver<AgentStatus>,
@@ -121,7 +122,9 @@ impl VolumeLink {
                     if self.has_standbys() {
                         pause = pause.min(RENEWAL);
                     }
-                    back_off(&mut pause).await;
+                    // All nodes lose a busy leader at once.
+                    tokio::time::sleep(pause / 2 + backoff::jitter(pause / 2)).await;
+                    pause = LONGEST_PAUSE.min(pause * 2);
                 }
                 std::future::pending::<()>().await;
             };

@@ -37,7 +37,7 @@ struct Turn {
 }
 
 /// The volumes that this node may send.
-pub(crate) struct Grants {
+pub struct Grants {
     engine: Engine,
     granted: watch::Sender<BTreeMap<Key, Grant>>,
 }
@@ -50,13 +50,14 @@ pub(crate) fn socket_pair() -> io::Result<(UnixStream, tokio::net::UnixStream)> 
 }
 
 impl Grants {
-    pub(crate) fn new(engine: Engine) -> Grants {
+    /// Begins without any grant.
+    pub fn new(engine: Engine) -> Grants {
         let granted = watch::Sender::default();
         Grants { engine, granted }
     }
 
     /// Ends the grants and transfers that none of the orders asks for.
-    pub(crate) fn keep_only(&self, orders: &[Order]) {
+    pub fn keep_only(&self, orders: &[Order]) {
         let sends = orders.iter().filter(|it| matches!(it, Order::Send { .. }));
         let keys: Vec<Key> = sends.filter_map(key).collect();
         self.granted

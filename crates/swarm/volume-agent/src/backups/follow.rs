@@ -92,7 +92,7 @@ impl Jobs {
 
 impl Backups {
     /// Starts and ends jobs as the leader's orders change. Never returns.
-    pub(crate) async fn follow(self, cluster: ClusterId, link: VolumeLink) {
+    pub async fn follow(self, cluster: ClusterId, link: VolumeLink) {
         let (mut lists, mut jobs) = (link.orders(), Jobs::default());
         let leader = Arc::new(Leader { cluster, link });
         lists.mark_changed();

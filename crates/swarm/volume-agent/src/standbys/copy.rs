@@ -147,7 +147,7 @@ impl Keeper {
         let mut orders = self.order.clone();
         while orders.has_changed().is_ok() {
             let images = orders.borrow().images.clone();
-            if let Err(error) = self.moves.copies.prefetch(&images).await {
+            if let Err(error) = self.moves.prefetch(&images).await {
                 tracing::warn!(
                     error,
                     "a standby lacks an image, which would delay a failover"
@@ -425,7 +425,6 @@ impl Keeper {
         let round = async {
             if pass == Pass::First {
                 self.moves
-                    .copies
                     .prefetch(&order.images)
                     .await
                     .map_err(io::Error::other)?;

@@ -12,10 +12,10 @@ mod tests;
 use super::Backups;
 use super::check::Check;
 use super::job::{Answer, Job, Owner};
+use super::now;
 use super::run::{Identity, Run, Terms};
-use crate::host::unix_nanos;
 use async_impl::async_impl;
-use backend::{Error, LocalState};
+use backend::Error;
 use engine::{ContainerAction, ContainerEvent, VolumeMark};
 use futures_util::future::BoxFuture;
 use http::StatusCode;
@@ -47,10 +47,6 @@ struct Shared {
     state: Mutex<State>,
     /// Wakes the schedule after a client's change and at the end of a run.
     changed: Notify,
-}
-
-fn now() -> Timestamp {
-    Timestamp(unix_nanos())
 }
 
 impl LocalBackups {
@@ -145,15 +141,11 @@ fn changes_plan(event: &ContainerEvent) -> bool {
 }
 
 impl Backups {
-    fn is_in_swarm(&self) -> bool {
-        self.swarm.info().state != LocalState::Inactive
-    }
-
     /// Blocks.
     fn plan(&self) -> BackupPlan {
         let containers = self.engine.list().into_iter().map(|it| it.record);
         let volumes = self.engine.volumes().into_iter().map(|it| it.volume);
-        let in_swarm = self.is_in_swarm();
+        let in_swarm = (self.is_in_swarm)();
         // A volume whose mark cannot be read stays in the plan, so that its run reports the error.
         let has_mark =
             |name: &str| matches!(self.engine.volume_mark(name), Ok(VolumeMark::Marked(_)));
@@ -168,7 +160,7 @@ impl Backups {
 
     /// Applies a client's change. In a swarm, it can only remove the destination that this host had before. Blocks.
     pub(super) fn change(&self, change: VolumeBackupChange) -> Result<(), Error> {
-        if self.is_in_swarm() && !matches!(change, VolumeBackupChange::RemoveDestination) {
+        if (self.is_in_swarm)() && !matches!(change, VolumeBackupChange::RemoveDestination) {
             let text = "this host is in a swarm, whose managers decide on backups of volumes: run the command on a manager";
             return Err(Error::Status(StatusCode::CONFLICT, text.into()));
         }
@@ -176,11 +168,14 @@ impl Backups {
         self.local.apply(change)
     }
 
-    /// Makes this host's own backups when they are due. Never returns.
-    pub fn keep_schedule(self) -> BoxFuture<'static, ()> {
+    /// Makes this host's own backups when they are due. `membership` changes when it joins or leaves a swarm. Never returns.
+    pub fn keep_schedule<M: Send + Sync + 'static>(
+        self,
+        mut membership: watch::Receiver<M>,
+    ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let (mut containers, mut volumes) = (self.engine.events(), self.engine.volume_events());
-            let (mut membership, mut job) = (self.swarm.membership(), None);
+            let mut job = None;
             loop {
                 // The plan is made again in each pass, and so before each run, because the swarm may have claimed a volume
                 // since the last event.

@@ -38,7 +38,7 @@ async fn examine(
     access: &Access,
     progress: OnProgress,
 ) -> Result<Inventory, String> {
-    let now = Timestamp(crate::host::unix_nanos());
+    let now = super::now();
     let last = isolation::lock(&backups.images_examined).replace(now);
     // The share that is read grows with the time since this host last examined the repository. That time is limited to two
     // periods, because another node has had the order before then.
@@ -75,7 +75,7 @@ pub(super) async fn save(
     };
     let store = |name: &str, data, lineage: String, labels| {
         let description = Description {
-            at: Timestamp(crate::host::unix_nanos()),
+            at: super::now(),
             host: host.clone(),
             lineage,
             swarm: swarm.into(),
@@ -126,7 +126,7 @@ pub(super) async fn save(
         }
         saved.insert(id.clone());
     }
-    let old = expired(&backups, swarm, Timestamp(crate::host::unix_nanos()));
+    let old = expired(&backups, swarm, super::now());
     if errors.is_empty() && !images.is_empty() && !old.is_empty() {
         may_prune.await;
         if let Err(error) = repository::forget(access.clone(), old, progress.clone()).await {
@@ -185,7 +185,7 @@ fn expired(backups: &[Backup], swarm: &str, now: Timestamp) -> Vec<String> {
 }
 
 /// Returns the images among `ids` that the repository lacks.
-pub(crate) async fn lacking(access: Access, mut ids: Vec<String>) -> Result<Vec<String>, String> {
+pub async fn lacking(access: Access, mut ids: Vec<String>) -> Result<Vec<String>, String> {
     let backups = list(&access).await?;
     ids.retain(|id| newest(&backups, id).is_none());
     Ok(ids)
@@ -193,7 +193,7 @@ pub(crate) async fn lacking(access: Access, mut ids: Vec<String>) -> Result<Vec<
 
 /// Loads these images from the repository, and returns the IDs that it lacks. If one image fails, the others are still
 /// loaded. Like all loaded images, they are never garbage-collected, and a prune keeps them while they are pinned.
-pub(crate) async fn restore(
+pub async fn restore(
     engine: &Engine,
     access: Access,
     ids: Vec<String>,

@@ -2,6 +2,7 @@
 
 mod disposals;
 mod inventory;
+mod prefetch;
 mod receive;
 mod resume;
 mod send;
@@ -9,9 +10,9 @@ mod spares;
 
 pub(crate) use receive::{copied, relay};
 pub(crate) use resume::{CONNECT_LIMIT, Resumption, unreachable};
-pub(crate) use send::{Grants, ORDER_WAIT, socket_pair};
+pub use send::Grants;
+pub(crate) use send::{ORDER_WAIT, socket_pair};
 
-use crate::image_copies::Copies;
 use crate::volume_link::{self, Reported, VolumeLink};
 use engine::{Engine, Lease, VolumeMark};
 use model::MoveId;
@@ -42,11 +43,10 @@ impl Key {
 
 /// What this node needs to carry out moves. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Moves {
+pub struct Moves {
     pub(crate) engine: Engine,
     pub(crate) link: VolumeLink,
     pub(crate) peers: Peers,
-    pub(crate) copies: Copies,
     grants: Arc<Grants>,
 }
 
@@ -80,24 +80,18 @@ fn key(order: &Order) -> Option<Key> {
 }
 
 impl Moves {
-    pub(crate) fn new(
-        engine: Engine,
-        link: VolumeLink,
-        peers: Peers,
-        copies: Copies,
-        grants: Arc<Grants>,
-    ) -> Moves {
+    /// Nothing runs until [`Moves::follow`] is called.
+    pub fn new(engine: Engine, link: VolumeLink, peers: Peers, grants: Arc<Grants>) -> Moves {
         Moves {
             engine,
             link,
             peers,
-            copies,
             grants,
         }
     }
 
     /// Follows the orders about moves and disposable stacks, and reports this node's copies of volumes. Never returns.
-    pub(crate) async fn follow(self) {
+    pub async fn follow(self) {
         let (obeyed, spares) = tokio::sync::watch::channel(Vec::new());
         tokio::join!(
             self.obey_all(obeyed),

@@ -11,7 +11,7 @@ mod reach;
 mod stored;
 mod streams;
 
-pub(crate) use host::StandbyState;
+pub use host::StandbyState;
 
 use crate::moves::{Moves, with_engine};
 use crate::volume_link::{self, CALL_AGAIN};
@@ -59,7 +59,7 @@ struct Standbys {
 }
 
 /// Does all of this node's work as a primary and as a standby. Never returns.
-pub(crate) fn follow(moves: Moves, state: Arc<StandbyState>) -> BoxFuture<'static, ()> {
+pub fn follow(moves: Moves, state: Arc<StandbyState>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let standbys = Standbys {
             moves,
@@ -79,15 +79,18 @@ pub(crate) fn follow(moves: Moves, state: Arc<StandbyState>) -> BoxFuture<'stati
 }
 
 /// Ends the leases of a host that has left its swarm and removed its tasks, and makes its copies ordinary volumes.
-pub(crate) async fn leave(engine: &Engine, data_root: &Path) {
+pub async fn leave(engine: &Engine, data_root: &Path) {
     if let Err(error) = try_leave(engine, data_root).await {
         tracing::warn!(%error, "some leases or standby copies are left");
     }
 }
 
 /// Looks after the servers that track the writes of standalone containers, while no swarm's orders do that.
-pub async fn tend_servers_alone(engine: Engine, swarm: crate::Swarm) {
-    let (mut membership, mut volumes) = (swarm.membership(), engine.volume_changes());
+pub async fn tend_servers_alone<M>(
+    engine: Engine,
+    mut membership: tokio::sync::watch::Receiver<Option<M>>,
+) {
+    let mut volumes = engine.volume_changes();
     loop {
         let is_alone = membership.borrow_and_update().is_none();
         let has_servers = is_alone && !engine.tend_servers(Vec::new()).await.is_empty();

@@ -3,7 +3,7 @@
 
 use super::last_round::{LastRounds, Progress};
 use super::stored;
-use crate::disk_space::is_disk_failure;
+use crate::is_disk_failure;
 use crate::moves::{Grants, Key, ORDER_WAIT, socket_pair, with_engine};
 use async_impl::async_impl;
 use engine::{Engine, Lease, RoundOptions, StandbySource, VolumeMark, boot_time};
@@ -26,7 +26,8 @@ use wire::pb::peers::RoundRequest;
 /// catch up after the restart.
 const SUSPEND_LIMIT: Duration = Duration::from_secs(10);
 
-pub(crate) struct StandbyState {
+/// This node as a primary and as a standby, for one membership.
+pub struct StandbyState {
     pub(super) engine: Engine,
     node: NodeId,
     grants: Arc<Grants>,
@@ -95,7 +96,8 @@ pub(super) fn fault(engine: &Engine, group: &Primary) -> Option<Fault> {
 }
 
 impl StandbyState {
-    pub(crate) fn open(
+    /// Reads the stored orders, which are in force until a leader answers.
+    pub fn open(
         engine: Engine,
         node: NodeId,
         grants: Arc<Grants>,
@@ -118,7 +120,7 @@ impl StandbyState {
     }
 
     /// Ends all rounds, and deletes their snapshots. Lets the next daemon resume the streams.
-    pub(crate) async fn close(&self) {
+    pub async fn close(&self) {
         isolation::lock(&self.sources).clear();
         let suspended = with_engine(&self.engine, |engine| {
             engine.suspend_streams();

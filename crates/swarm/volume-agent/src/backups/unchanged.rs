@@ -76,7 +76,7 @@ impl LastBackups {
         let last = lock(&self.0).get(&access.name).cloned();
         let last = last.filter(|it| it.swarm == swarm && it.lineage == lineage)?;
         let (engine, name) = (engine.clone(), access.name.clone());
-        let now = crate::host::unix_nanos();
+        let now = super::now().0;
         let idle = isolation::plain::spawn_blocking(move || if_idle(&engine, &name, last.mark));
         let live = idle.await.ok()??;
         let pause = MAX_CONFIRMATION_PAUSE.min((last.confirmed_at - last.made_at) / 2);
