@@ -1,6 +1,7 @@
 //! The host's clock, and times as text.
 
-use chrono::{DateTime, Local};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub(crate) use notation::time::parse_nanos as parse_utc;
@@ -15,18 +16,12 @@ pub(crate) fn now() -> u64 {
 
 /// Seconds that the host's time zone is ahead of UTC at this time.
 pub(crate) fn zone_offset(seconds: i64) -> i64 {
-    let time = DateTime::from_timestamp(seconds, 0).unwrap_or_default();
-    time.with_timezone(&Local).offset().local_minus_utc().into()
+    let time = Timestamp::from_second(seconds).unwrap_or_default();
+    TimeZone::system().to_offset(time).seconds().into()
 }
 
 /// Formats a time as syslog does, `Jan  2 15:04:05`, in UTC unless the caller adds an offset.
 pub(crate) fn stamp(seconds: i64) -> String {
-    const MONTHS: [&str; 12] = [
-        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-    ];
-    let (_, month, day, hour, minute, second) = notation::time::civil(seconds);
-    format!(
-        "{} {day:2} {hour:02}:{minute:02}:{second:02}",
-        MONTHS[month as usize - 1]
-    )
+    let time = Timestamp::from_second(seconds).unwrap_or_default();
+    time.strftime("%b %e %H:%M:%S").to_string()
 }
