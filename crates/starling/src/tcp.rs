@@ -1,6 +1,6 @@
 //! TCP sockets of the API.
 
-use crate::config::{self, TcpConfig, TlsFiles};
+use crate::config::{TcpConfig, TlsFiles};
 use anyhow::{Context, ensure};
 use api::{Api, Peer, Quota, serve_connections};
 use futures_util::{Stream, StreamExt, TryStreamExt};
@@ -176,7 +176,9 @@ fn acceptor(files: &TlsFiles) -> anyhow::Result<TlsAcceptor> {
 fn pem<T: PemObject>(setting: &str, what: &str, path: &Path) -> anyhow::Result<Vec<T>> {
     let unreadable = || format!("cannot read {setting} {}", path.display());
     let bytes = std::fs::read(path).with_context(unreadable)?;
-    let text = config::decode(&bytes).with_context(unreadable)?;
+    let text = notation::text::decode(&bytes)
+        .map_err(anyhow::Error::msg)
+        .with_context(unreadable)?;
     let found: Result<Vec<T>, _> = T::pem_slice_iter(text.as_bytes()).collect();
     let found = found.unwrap_or_default();
     ensure!(

@@ -348,6 +348,7 @@ const ALLOWED_IN_PURE: &[&str] = &[
     "serde",
     "serde_json",
     "base64",
+    "encoding_rs",
     "sha2",
     "strsim",
     "saphyr-parser",

@@ -138,18 +138,18 @@ fn given(session: &Session, args: &LoginArgs) -> Result<Credentials> {
 
 /// Reads all input except one trailing line ending, which `echo` and editors add.
 fn password_from(input: impl Read) -> Result<String> {
-    let mut text = String::new();
-    input
+    let mut bytes = Vec::new();
+    let text = input
         .take(MAX_PASSWORD_BYTES)
-        .read_to_string(&mut text)
+        .read_to_end(&mut bytes)
+        .and_then(|_| notation::text::decode(&bytes).map_err(std::io::Error::other))
         .map_err(|source| Error::File {
             what: "cannot read the password from standard input".to_owned(),
             source,
         })?;
-    let text = text.trim_start_matches('\u{feff}');
     let ends = ["\r\n", "\n", "\r"];
     let bare = ends.iter().find_map(|end| text.strip_suffix(end));
-    let password = bare.unwrap_or(text);
+    let password = bare.unwrap_or(&text);
     if password.trim().is_empty() {
         return Err(Error::usage("password is empty"));
     }

@@ -48,10 +48,7 @@ pub(crate) fn as_written(line: &str) -> Option<(&str, Option<&str>)> {
 impl Reader<'_> {
     /// Reads one file. In a raw file, everything after `=` is the value.
     pub(crate) fn read(&mut self, file: &str, text: &str, is_raw: bool) -> Result<(), Error> {
-        let text = text
-            .trim_start_matches('\u{feff}')
-            .replace("\r\n", "\n")
-            .replace('\r', "\n");
+        let text = text.replace("\r\n", "\n").replace('\r', "\n");
         self.names.clear();
         let mut lines = (1..).zip(text.lines());
         while let Some((number, line)) = lines.next() {

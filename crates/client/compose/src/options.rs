@@ -7,10 +7,10 @@ pub trait Files {
     /// The bytes at an absolute path, or of standard input for `-`. `None` if there is no such file.
     fn read(&self, path: &str) -> Result<Option<Vec<u8>>, String>;
 
-    /// Like `read`, as text. Implementations that support encodings other than UTF-8 decode them here.
+    /// Like `read`, decoded as text.
     fn text(&self, path: &str) -> Result<Option<String>, String> {
-        let text = self.read(path)?.map(String::from_utf8).transpose();
-        text.map_err(|_| "it is not UTF-8".to_owned())
+        let bytes = self.read(path)?;
+        bytes.as_deref().map(notation::text::decode).transpose()
     }
 }
 

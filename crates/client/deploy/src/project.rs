@@ -54,12 +54,6 @@ impl Files for Disk {
         }
         Ok(piped[path].clone())
     }
-
-    fn text(&self, path: &str) -> std::result::Result<Option<String>, String> {
-        self.read(path)?
-            .map(|bytes| client::text::decode(&bytes))
-            .transpose()
-    }
 }
 
 /// Reports an error in the project as the command's failure.

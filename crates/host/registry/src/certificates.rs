@@ -12,8 +12,6 @@ use crate::error::RegistryError;
 /// Docker's certificate directory.
 pub(crate) const DIRECTORY: &str = "/etc/docker/certs.d";
 
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-
 /// Adds the certificates for `host` to a client.
 pub(crate) fn add(
     directory: &Path,
@@ -92,9 +90,7 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, RegistryError> {
 
 fn read(file: &Path) -> Result<Vec<u8>, RegistryError> {
     let bytes = fs::read(file).map_err(|error| bad(file, &error.to_string()))?;
-    // Windows editors start a file with a byte order mark, which would hide the PEM header.
-    let bare = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&bytes);
-    Ok(bare.to_vec())
+    Ok(notation::text::decode_lossy(&bytes).into_bytes())
 }
 
 fn bad(path: &Path, why: &str) -> RegistryError {

@@ -1,5 +1,7 @@
 //! Decodes text files, including those saved on Windows, and makes other people's text safe for a terminal.
 
+use encoding_rs::UTF_8;
+
 /// Whether a character controls a terminal, or the layout of what follows it, as by reversing its direction.
 pub fn is_control(letter: char) -> bool {
     letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
@@ -29,42 +31,38 @@ pub fn hex(bytes: &[u8]) -> String {
 
 /// Decodes UTF-8 with or without a byte-order mark, and UTF-16 with one. The error for other input gives the location.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
-    let text = match bytes {
-        [0xEF, 0xBB, 0xBF, rest @ ..] => utf8(rest)?,
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        _ => utf8(bytes)?,
+    decode_except(bytes, |_| false)
+}
+
+/// Like [`decode`], but a line that `is_ignored`, such as a comment, may be in any encoding.
+pub fn decode_except(bytes: &[u8], is_ignored: fn(&str) -> bool) -> Result<String, String> {
+    let (text, encoding, has_errors) = UTF_8.decode(bytes);
+    let is_invalid =
+        |line: &str| has_errors && line.contains(char::REPLACEMENT_CHARACTER) && !is_ignored(line);
+    let (index, fault) = if let Some(index) = text.lines().position(is_invalid) {
+        let expected = if encoding == UTF_8 {
+            "is not UTF-8"
+        } else {
+            "is not valid UTF-16"
+        };
+        (index, expected)
+    } else if let Some(index) = text.lines().position(|line| line.contains('\0')) {
+        (
+            index,
+            "has NUL bytes, which suggests UTF-16 without a byte-order mark",
+        )
+    } else {
+        return Ok(text.into_owned());
     };
-    match text.find('\0') {
-        Some(at) => Err(format!(
-            "line {} has NUL bytes, which suggests UTF-16 without a byte-order mark: save the file as UTF-8",
-            line_of(text.as_bytes(), at)
-        )),
-        None => Ok(text),
-    }
+    Err(format!(
+        "line {} {fault}: save the file as UTF-8",
+        index + 1
+    ))
 }
 
-fn utf8(bytes: &[u8]) -> Result<String, String> {
-    let text = std::str::from_utf8(bytes).map_err(|err| {
-        let line = line_of(bytes, err.valid_up_to());
-        format!("line {line} is not UTF-8: save the file as UTF-8")
-    })?;
-    Ok(text.to_owned())
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let units = pairs.iter().map(|pair| unit(*pair));
-    let text: Option<String> = char::decode_utf16(units).map(Result::ok).collect();
-    text.filter(|_| rest.is_empty()).ok_or_else(|| {
-        "it has a UTF-16 byte-order mark but is not valid UTF-16: save the file as UTF-8".to_owned()
-    })
-}
-
-/// Returns the 1-based line number of a byte offset.
-fn line_of(bytes: &[u8], at: usize) -> usize {
-    let before = bytes.iter().take(at);
-    before.filter(|byte| **byte == b'\n').count() + 1
+/// Like [`decode`], for a file that is only searched. Invalid bytes become U+FFFD.
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    UTF_8.decode(bytes).0.into_owned()
 }
 
 #[cfg(test)]
@@ -84,8 +82,23 @@ mod tests {
             utf16([0xFE, 0xFF], u16::to_be_bytes),
         ] {
             assert_eq!(decode(&bytes).unwrap(), "A=ü\r\n");
+            assert_eq!(decode_lossy(&bytes), "A=ü\r\n");
         }
         assert_eq!(decode(b"").unwrap(), "");
+    }
+
+    #[test]
+    fn only_the_first_mark_is_removed() {
+        let text = "\u{feff}a\u{fffd}\r\n";
+        assert_eq!(decode(format!("\u{feff}{text}").as_bytes()).unwrap(), text);
+    }
+
+    #[test]
+    fn ignored_lines_may_have_any_encoding() {
+        let read = |bytes| decode_except(bytes, |line| line.starts_with('#'));
+        assert_eq!(read(b"#\xfc\na").unwrap(), "#\u{fffd}\na");
+        assert!(read(b"#\xfc\n\xfc").unwrap_err().starts_with("line 2 "));
+        assert_eq!(decode_lossy(b"\xfc\na"), "\u{fffd}\na");
     }
 
     #[test]
@@ -98,7 +111,9 @@ mod tests {
         for (bytes, why) in [
             (&b"a\nb\xfc\n"[..], "line 2 is not UTF-8"),
             (b"A\0=\0", "line 1 has NUL bytes"),
+            (b"\0A\0=", "line 1 has NUL bytes"),
             (b"\xff\xfea", "is not valid UTF-16"),
+            (b"\xff\xfe\n\0\0\xdc", "line 2 is not valid UTF-16"),
         ] {
             let text = decode(bytes).unwrap_err();
             assert!(text.contains(why), "{text}");

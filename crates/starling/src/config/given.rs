@@ -1,7 +1,6 @@
 //! Merges the flags and the configuration file into one map, keyed by the names used in the file.
 
 use super::options::{FOREIGN, Kind, SETTINGS, Setting};
-use super::text;
 use anyhow::{Context, bail};
 use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
@@ -99,7 +98,7 @@ pub(super) fn of_flags(matches: &ArgMatches) -> anyhow::Result<Given> {
 /// Parses the configuration file. Unknown keys are an error, since they would silently have no effect. The error lists
 /// all of them.
 pub(super) fn of_file(bytes: &[u8]) -> anyhow::Result<Given> {
-    let text = text::decode(bytes)?;
+    let text = notation::text::decode(bytes).map_err(anyhow::Error::msg)?;
     if text.trim().is_empty() {
         return Ok(Given::new());
     }

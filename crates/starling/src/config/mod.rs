@@ -11,7 +11,6 @@ mod remap;
 mod tcp;
 #[cfg(test)]
 mod tests;
-mod text;
 mod unused;
 mod values;
 
@@ -31,7 +30,6 @@ use std::time::Duration;
 
 pub(crate) use reload::reload;
 pub(crate) use tcp::{TcpConfig, TlsFiles};
-pub(crate) use text::decode;
 pub(crate) use unused::UnusedLimit;
 
 /// The configuration file that is used without `--config-file`. It need not exist.

@@ -15,7 +15,7 @@ pub(super) fn ids(setting: &str) -> anyhow::Result<Option<IdRange>> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
         read => {
             let bytes = read.with_context(|| format!("userns-remap: cannot read {path}"))?;
-            Ok(String::from_utf8_lossy(&bytes).into_owned())
+            Ok(notation::text::decode_lossy(&bytes))
         }
     })
 }
@@ -59,12 +59,10 @@ fn of_files(
 
 /// The first three fields of each line.
 fn rows(text: &str) -> impl Iterator<Item = [&str; 3]> {
-    text.trim_start_matches('\u{feff}')
-        .lines()
-        .filter_map(|line| {
-            let mut fields = line.split(':').map(str::trim);
-            Some([fields.next()?, fields.next()?, fields.next()?])
-        })
+    text.lines().filter_map(|line| {
+        let mut fields = line.split(':').map(str::trim);
+        Some([fields.next()?, fields.next()?, fields.next()?])
+    })
 }
 
 #[cfg(test)]
@@ -74,7 +72,7 @@ mod tests {
     fn check(setting: &str, ranges: &str) -> String {
         let read = |path: &str| match path {
             "/etc/passwd" | "/etc/group" => Ok("ann:x:1000:\n".to_owned()),
-            _ => Ok(ranges.to_owned()),
+            _ => Ok(notation::text::decode_lossy(ranges.as_bytes())),
         };
         match of_files(setting, read) {
             Ok(Some(ids)) => format!("{} {} {}", ids.uid, ids.gid, ids.count),

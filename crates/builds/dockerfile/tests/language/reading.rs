@@ -12,7 +12,6 @@ pub(crate) fn encodings(text: &str) -> Vec<Vec<u8>> {
     vec![
         windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-        text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         windows.into(),
         text.replace('\n', "\r").into(),
         text.trim_end().into(),
@@ -55,6 +54,7 @@ fn non_text_input_is_reported() {
         (b"\xff\xfeF\0R", "not valid UTF-16"),
         (b"\x1f\x8b\x08\0", "not UTF-8"),
         (b"FROM a\0", "NUL bytes"),
+        (b"F\0R\0O\0M\0", "UTF-16 without a byte-order mark"),
         (b"FROM\xc2\xa0a", "U+00A0"),
         (b"", "cannot be empty"),
     ] {

@@ -64,15 +64,13 @@ fn certificates(path: &str) -> std::result::Result<String, String> {
 }
 
 fn binding_key(path: &str) -> std::result::Result<Hidden, String> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     std::fs::File::open(path)
-        .and_then(|file| {
-            file.take(MAX_KEY_BYTES as u64 + 1)
-                .read_to_string(&mut text)
-        })
+        .and_then(|file| file.take(MAX_KEY_BYTES as u64 + 1).read_to_end(&mut bytes))
         .map_err(|err| format!("cannot read it: {err}"))?;
-    let key = text.trim_start_matches('\u{feff}').trim();
-    match text.len() <= MAX_KEY_BYTES && key.split_whitespace().count() == 1 {
+    let text = notation::text::decode(&bytes)?;
+    let key = text.trim();
+    match bytes.len() <= MAX_KEY_BYTES && key.split_whitespace().count() == 1 {
         true => Ok(key.into()),
         false => Err("it must contain only the key, on one line".to_owned()),
     }

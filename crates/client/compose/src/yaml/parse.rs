@@ -31,10 +31,7 @@ impl From<Error> for Failure {
 /// The documents of a file.
 pub(crate) fn parse(file: &str, text: &str) -> Result<Vec<Node>, Error> {
     let file: Arc<str> = file.into();
-    let mut text = text
-        .trim_start_matches('\u{feff}')
-        .replace("\r\n", "\n")
-        .replace('\r', "\n");
+    let mut text = text.replace("\r\n", "\n").replace('\r', "\n");
     let (mut shifts, mut open_quote) = (0, None);
     loop {
         let parser = Parser::new_from_str(&text);

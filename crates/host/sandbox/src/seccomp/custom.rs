@@ -64,7 +64,7 @@ pub(crate) fn compile(json: &str, capabilities: CapabilitySet) -> Result<Filter,
         capabilities,
         kernel: kernel::running(),
     };
-    // Strip the byte order mark that Windows editors add.
+    // A profile that a client sends as text, or that a container has stored, may begin with its file's byte-order mark.
     let json = json.trim_start_matches('\u{feff}');
     parse(json, &host).map_err(|text| format!("invalid seccomp profile: {text}"))
 }
@@ -74,22 +74,7 @@ pub(crate) fn compile(json: &str, capabilities: CapabilitySet) -> Result<Filter,
 /// # Errors
 /// Returns a message for the user if the file is in neither encoding.
 pub fn profile_text(bytes: &[u8]) -> Result<String, String> {
-    let wide = |order: fn([u8; 2]) -> u16| {
-        let units = bytes[2..].chunks(2).map(|pair| match pair {
-            [a, b] => order([*a, *b]),
-            // An odd trailing byte. A lone low surrogate makes the decoding fail.
-            _ => 0xdc00,
-        });
-        char::decode_utf16(units)
-            .collect::<Result<String, _>>()
-            .ok()
-    };
-    let text = match bytes {
-        [0xff, 0xfe, ..] => wide(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => wide(u16::from_be_bytes),
-        _ => std::str::from_utf8(bytes).ok().map(str::to_owned),
-    };
-    text.ok_or_else(|| "invalid seccomp profile: it is not UTF-8 or UTF-16 text".into())
+    notation::text::decode(bytes).map_err(|why| format!("invalid seccomp profile: {why}"))
 }
 
 fn parse(json: &str, host: &Host) -> Result<Filter, String> {

@@ -86,7 +86,7 @@ impl<'a> Origins<'a> {
                 match (checkout.content(path, MAX_ARCHIVE_BYTES), committed) {
                     (Ok(now), Ok(then)) if now == then => {}
                     (Ok(now), Ok(then)) => {
-                        texts = Some([now, then].map(|it| String::from_utf8_lossy(&it).into()));
+                        texts = Some([now, then].map(|it| notation::text::decode_lossy(&it)));
                     }
                     _ => file = UNTRACKED.into(),
                 }
@@ -101,9 +101,7 @@ impl<'a> Origins<'a> {
 
     pub(super) fn get(&self, name: &str) -> String {
         let sets_it = |line: &&str| {
-            let line = line
-                .trim_start_matches('\u{feff}')
-                .trim_start_matches("export ");
+            let line = line.trim_start_matches("export ");
             line.split(['=', ':']).next().map(str::trim) == Some(name)
         };
         let is_modified = self.texts.as_ref().is_some_and(|texts| {

@@ -262,8 +262,9 @@ fn files_saved_on_windows_are_read() {
         let text = profile_text(&file).unwrap();
         assert!(compile(&text, DEFAULT).is_ok(), "{file:?}");
     }
+    assert!(compile(&marked, DEFAULT).is_ok());
     for wrong in [&b"\x80"[..], b"\xff\xfe{", b"\xff\xfe\x00\xdc"] {
         let error = profile_text(wrong).unwrap_err();
-        assert!(error.ends_with("UTF-8 or UTF-16 text"), "{error}");
+        assert!(error.ends_with("save the file as UTF-8"), "{error}");
     }
 }
