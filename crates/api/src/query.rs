@@ -2,6 +2,7 @@
 
 use crate::ApiError;
 use api_types::{Filters, Timestamp};
+use notation::url::unescape_query;
 use std::collections::BTreeMap;
 
 /// The values of all filters of a request, each of which is compared with every object. No URL has room for more IDs.
@@ -15,7 +16,10 @@ impl Query {
         let mut values: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for pair in text.split('&').filter(|p| !p.is_empty()) {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-            values.entry(decode(key)).or_default().push(decode(value));
+            values
+                .entry(unescape_query(key))
+                .or_default()
+                .push(unescape_query(value));
         }
         Query(values)
     }
@@ -108,31 +112,4 @@ pub(crate) fn all_until(filters: &Filters) -> Result<Vec<i64>, ApiError> {
         Ok(Timestamp::new(seconds, nanos).unix_nanos())
     };
     filters.values("until").map(read).collect()
-}
-
-/// Decodes `%41` and `+`. Invalid UTF-8 in the result is replaced.
-pub(crate) fn decode(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let hex = bytes
-            .get(at + 1..at + 3)
-            .and_then(|h| std::str::from_utf8(h).ok());
-        match (bytes[at], hex.and_then(|h| u8::from_str_radix(h, 16).ok())) {
-            (b'%', Some(byte)) => {
-                out.push(byte);
-                at += 3;
-            }
-            (b'+', _) => {
-                out.push(b' ');
-                at += 1;
-            }
-            (byte, _) => {
-                out.push(byte);
-                at += 1;
-            }
-        }
-    }
-    String::from_utf8_lossy(&out).into_owned()
 }

@@ -12,7 +12,7 @@ use crate::body::{Body, RequestBody};
 use crate::hijack::Connection;
 use crate::login::Login;
 use crate::peer::{self, Peer};
-use crate::query::{self, Query};
+use crate::query::Query;
 use crate::routes::node_engine::Target;
 use crate::routes::routing::counters::SharedSums;
 use crate::version::{self, Version};
@@ -145,5 +145,5 @@ pub(crate) fn forwards_port(method: &str, uri: &Uri) -> bool {
 pub(crate) fn segments(uri: &Uri) -> Vec<String> {
     let path = version::split(uri.path()).map_or(uri.path(), |(_, path)| path);
     let segments = path.trim_start_matches('/').split('/');
-    segments.map(query::decode).collect()
+    segments.map(notation::url::unescape_query).collect()
 }

@@ -349,6 +349,7 @@ const ALLOWED_IN_PURE: &[&str] = &[
     "serde_json",
     "base64",
     "encoding_rs",
+    "percent-encoding",
     "sha2",
     "strsim",
     "saphyr-parser",

@@ -38,12 +38,7 @@ pub(crate) async fn read(call: Call, id: &str) -> Result<Response<Body>, ApiErro
 
 /// `name=value,name=value`, each escaped as in a query.
 fn details(record: &ContainerRecord) -> String {
-    let escape = |byte: u8| match byte {
-        b' ' => "+".into(),
-        _ if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) => char::from(byte).into(),
-        _ => format!("%{byte:02X}"),
-    };
-    let escaped = |text: &str| String::from_iter(text.bytes().map(escape));
+    let escaped = |text: &str| notation::url::escape_query(text).replace("%20", "+");
     let attributes = engine::logs::attributes(record).unwrap_or_default();
     let pairs = attributes
         .iter()

@@ -4,7 +4,7 @@ use super::nodes;
 use crate::body::{self, Body, RequestBody};
 use crate::hijack::{LINGER, pass_output};
 use crate::router::Call;
-use crate::{Api, ApiError, query, scope, version};
+use crate::{Api, ApiError, scope, version};
 use futures_util::TryStreamExt;
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, StreamBody};
@@ -37,7 +37,7 @@ impl Target {
             .map(|query| format!("?{query}"))
             .unwrap_or_default();
         Some(Target {
-            node: query::decode(node),
+            node: notation::url::unescape_query(node),
             uri: format!("{version}/{rest}{query}").parse().ok()?,
         })
     }

@@ -1,33 +1,19 @@
 //! URL escaping.
 
-/// Escapes text for a URL path. Slashes are kept, since image names contain them.
-pub fn escape(text: &str) -> String {
-    escaped(text, b"-._~/:@")
-}
+pub use notation::url::escape_path as escape;
+use notation::url::escape_query;
 
 /// `?a=b&c=d`, or nothing when there are no parameters.
 pub(super) fn query(parameters: &[(&str, &str)]) -> String {
     let pairs: Vec<String> = parameters
         .iter()
-        .map(|(name, value)| format!("{}={}", escaped(name, b"-._~"), escaped(value, b"-._~")))
+        .map(|(name, value)| format!("{}={}", escape_query(name), escape_query(value)))
         .collect();
     if pairs.is_empty() {
         String::new()
     } else {
         format!("?{}", pairs.join("&"))
     }
-}
-
-fn escaped(text: &str, kept: &[u8]) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || kept.contains(&byte) {
-            out.push(byte.into());
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
 }
 
 #[cfg(test)]

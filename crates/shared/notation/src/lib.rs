@@ -19,5 +19,6 @@ pub mod text;
 pub mod time;
 pub mod ulimit;
 pub mod units;
+pub mod url;
 pub mod words;
 pub mod writers;

@@ -240,15 +240,5 @@ pub(super) fn shown(url: &Url) -> String {
 
 /// Decodes percent escapes such as `%20`.
 pub(super) fn unescape(text: &str) -> Vec<u8> {
-    let mut pieces = text.split('%');
-    let mut bytes = Vec::from(pieces.next().unwrap_or_default());
-    for piece in pieces {
-        let escaped = piece
-            .split_at_checked(2)
-            .and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = escaped.unwrap_or((b'%', piece));
-        bytes.push(byte);
-        bytes.extend(rest.as_bytes());
-    }
-    bytes
+    percent_encoding::percent_decode_str(text).collect()
 }

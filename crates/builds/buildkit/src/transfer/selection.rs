@@ -1,6 +1,7 @@
 //! The selection of files to transfer, encoded in the metadata of a call.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 /// A metadata key, and the companion key that marks its values as escaped like a URL query.
 type Key = (&'static str, &'static str);
@@ -63,9 +64,14 @@ impl Selection {
     /// Decodes the selection of a call.
     pub fn of(metadata: &HeaderMap) -> Selection {
         let values = |(key, mark): Key| -> Vec<String> {
-            let text = |value: &HeaderValue| match metadata.contains_key(mark) {
-                true => String::from_utf8_lossy(&unescape(value.as_bytes())).into_owned(),
-                false => String::from_utf8_lossy(value.as_bytes()).into_owned(),
+            let text = |value: &HeaderValue| {
+                let text = String::from_utf8_lossy(value.as_bytes());
+                match metadata.contains_key(mark) {
+                    true => percent_decode_str(&text.replace('+', " "))
+                        .decode_utf8_lossy()
+                        .into_owned(),
+                    false => text.into_owned(),
+                }
             };
             metadata.get_all(key).iter().map(text).collect()
         };
@@ -79,20 +85,6 @@ impl Selection {
 }
 
 fn escape(text: &str) -> String {
-    let one = |byte: u8| match byte {
-        b'%' | b'+' | ..=b' ' | 0x7f.. => format!("%{byte:02X}"),
-        _ => char::from(byte).to_string(),
-    };
-    text.bytes().map(one).collect()
-}
-
-fn unescape(text: &[u8]) -> Vec<u8> {
-    let mut rest = text.iter().copied();
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let next = || match rest.next()? {
-        b'+' => Some(b' '),
-        b'%' => Some((digit(rest.next()?)? * 16 + digit(rest.next()?)?) as u8),
-        byte => Some(byte),
-    };
-    std::iter::from_fn(next).collect()
+    const ESCAPED: AsciiSet = CONTROLS.add(b' ').add(b'%').add(b'+');
+    utf8_percent_encode(text, &ESCAPED).to_string()
 }

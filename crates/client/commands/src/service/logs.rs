@@ -11,6 +11,7 @@ use console::session::{Session, object};
 use console::table::short_id;
 use console::while_read;
 use http::Method;
+use notation::url::unescape_query;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Flags of `service logs`.
@@ -349,7 +350,7 @@ fn parse(bytes: &[u8], timestamps: bool) -> Option<Line<'_>> {
         .filter(|pair| !pair.is_empty())
         .map(|pair| {
             pair.split_once('=')
-                .map(|(key, value)| (unescape(key), unescape(value)))
+                .map(|(key, value)| (unescape_query(key), unescape_query(value)))
         })
         .collect::<Option<_>>()?;
     Some(Line {
@@ -357,31 +358,6 @@ fn parse(bytes: &[u8], timestamps: bool) -> Option<Line<'_>> {
         details,
         text: &rest[blank + 1..],
     })
-}
-
-/// Names and values of details are escaped as in a URL's query.
-fn unescape(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut at = 0;
-    while at < bytes.len() {
-        let code = (bytes[at] == b'%')
-            .then(|| {
-                text.get(at + 1..at + 3)
-                    .and_then(|hex| u8::from_str_radix(hex, 16).ok())
-            })
-            .flatten();
-        match (code, bytes[at]) {
-            (Some(code), _) => {
-                out.push(code);
-                at += 2;
-            }
-            (None, b'+') => out.push(b' '),
-            (None, byte) => out.push(byte),
-        }
-        at += 1;
-    }
-    String::from_utf8_lossy(&out).into_owned()
 }
 
 async fn line(

@@ -9,22 +9,8 @@ pub(super) const ACLS: [&str; 2] = ["system.posix_acl_access", "system.posix_acl
 /// The version of the kernel's format for these attributes.
 const ACL_VERSION: u32 = 2;
 
-fn unescape(mut key: &[u8]) -> Vec<u8> {
-    let mut name = Vec::new();
-    while let Some((&first, rest)) = key.split_first() {
-        let digit = |at: usize| char::from(*rest.get(at)?).to_digit(16);
-        match (first, digit(0), digit(1)) {
-            (b'%', Some(high), Some(low)) => {
-                name.push((high << 4 | low) as u8);
-                key = &rest[2..];
-            }
-            _ => {
-                name.push(first);
-                key = rest;
-            }
-        }
-    }
-    name
+fn unescape(key: &[u8]) -> Vec<u8> {
+    percent_encoding::percent_decode(key).collect()
 }
 
 /// The names and values of a member's attributes, with its ACLs.
