@@ -2,6 +2,7 @@
 
 use reqwest::StatusCode;
 use reqwest::header::HeaderMap;
+use xmlparser::{ElementEnd, Reference, Stream, Token, Tokenizer};
 
 /// The longest error code or region that is quoted. Those of S3 have up to 50 letters.
 const MAX_WORD_LEN: usize = 64;
@@ -21,29 +22,28 @@ impl Page {
     /// Parses a page of a list. Returns `None` for any other document, and for a truncated list without a token for the
     /// next page.
     pub(super) fn parse(xml: &str) -> Option<Page> {
-        let (_, list) = xml.split_once("<ListBucketResult")?;
-        let token = elements(list, "NextContinuationToken").find(|it| !it.is_empty());
-        let next = match elements(list, "IsTruncated").next().as_deref() {
-            Some("false") => None,
-            Some(_) => Some(token?),
-            None => token,
-        };
-        // A list that was cut must not pass for a shorter one.
-        if next.is_none() && !list.contains("</ListBucketResult>") {
+        let (mut page, mut is_truncated, mut is_whole) = (Page::default(), None, false);
+        let (mut key, mut size, mut prefix) = (None, None, None);
+        for (name, text) in closed_elements(xml) {
+            match name {
+                "Key" => key = Some(text),
+                "Size" => size = text.parse().ok(),
+                "Contents" => page.files.push((key.take()?, size.take())),
+                "Prefix" => prefix = Some(text),
+                "CommonPrefixes" => page.folders.push(prefix.take()?),
+                "NextContinuationToken" if !text.is_empty() => page.next = Some(text),
+                "IsTruncated" => is_truncated = Some(text != "false"),
+                "ListBucketResult" => is_whole = true,
+                _ => {}
+            }
+        }
+        if !is_truncated.unwrap_or(page.next.is_some()) {
+            page.next = None;
+        } else if page.next.is_none() {
             return None;
         }
-        let file = |xml: &str| {
-            let size = elements(xml, "Size").next().and_then(|it| it.parse().ok());
-            Some((elements(xml, "Key").next()?, size))
-        };
-        let files = list.split("<Contents").skip(1).map(file);
-        let folders = list.split("<CommonPrefixes").skip(1);
-        let folders = folders.map(|xml| elements(xml, "Prefix").next());
-        Some(Page {
-            files: files.collect::<Option<_>>()?,
-            folders: folders.collect::<Option<_>>()?,
-            next,
-        })
+        // A list that was cut must not pass for a shorter one.
+        is_whole.then_some(page)
     }
 
     /// Whether the following pages have no file that sorts before `name`. Not all servers sort their lists.
@@ -98,32 +98,42 @@ pub(super) fn refusal(status: StatusCode, headers: &HeaderMap, xml: &str, region
 }
 
 /// The texts of the elements `<NAME>`.
-fn elements<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = String> {
-    let tags = xml.split('<').filter_map(|tag| tag.split_once('>'));
-    tags.filter(move |(tag, _)| *tag == name)
-        .map(|(_, text)| unescaped(text))
+fn elements(xml: &str, name: &str) -> impl Iterator<Item = String> {
+    closed_elements(xml).filter_map(move |(found, text)| (found == name).then_some(text))
 }
 
-fn unescaped(text: &str) -> String {
-    let letter = |entity: &str| match entity {
-        "amp" => Some('&'),
-        "lt" => Some('<'),
-        "gt" => Some('>'),
-        "quot" => Some('"'),
-        "apos" => Some('\''),
-        _ => char::from_u32(match entity.strip_prefix("#x") {
-            Some(hex) => u32::from_str_radix(hex, 16).ok()?,
-            None => entity.strip_prefix('#')?.parse().ok()?,
-        }),
-    };
-    let mut parts = text.split('&');
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let known = part.split_once(';');
-        let known = known.and_then(|(entity, rest)| Some((letter(entity)?, rest)));
-        let (first, rest) = known.unwrap_or(('&', part));
-        plain.push(first);
-        plain += rest;
-    }
-    plain
+/// The name and the last text of each element, in the order of their end tags, up to the first syntax error.
+fn closed_elements(xml: &str) -> impl Iterator<Item = (&str, String)> {
+    let mut content = String::new();
+    let tokens = Tokenizer::from(xml.trim_start()).map_while(Result::ok);
+    tokens.filter_map(move |token| {
+        match token {
+            Token::ElementStart { .. } => content.clear(),
+            Token::Text { text } => content.extend(characters(text.as_str())),
+            Token::Cdata { text, .. } => content += text.as_str(),
+            Token::ElementEnd {
+                end: ElementEnd::Close(_, name),
+                ..
+            } => {
+                return Some((name.as_str(), std::mem::take(&mut content)));
+            }
+            _ => {}
+        }
+        None
+    })
+}
+
+/// Resolves references such as `&amp;`.
+fn characters(text: &str) -> impl Iterator<Item = char> {
+    let mut stream = Stream::from(text);
+    std::iter::from_fn(move || {
+        let mut ahead = stream;
+        if let Ok(Reference::Char(letter)) = ahead.consume_reference() {
+            stream = ahead;
+            return Some(letter);
+        }
+        let letter = text[stream.pos()..].chars().next()?;
+        stream.advance(letter.len_utf8());
+        Some(letter)
+    })
 }

@@ -58,9 +58,19 @@ async fn lists_are_read_in_any_namespace() {
     assert!(second.contains("continuation-token=t%2B1"), "{second}");
     let cut = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
     let unfinished = "<ListBucketResult><IsTruncated>false</IsTruncated>";
-    for wrong in ["<html></html>", cut, unfinished] {
+    // The next page would begin after the files that this one has lost.
+    let broken = "<ListBucketResult><NextContinuationToken>t</NextContinuationToken><Contents><Ke";
+    for wrong in ["<html></html>", cut, unfinished, broken] {
         assert_eq!(Page::parse(wrong), None);
     }
+}
+
+#[test]
+fn a_list_may_have_any_syntax_of_xml() {
+    let xml = "\n<?xml version='1.0'?>\n<s3:ListBucketResult xmlns:s3='a'>\n<Prefix/><!-- <Contents> -->\n\
+        <Contents>\n<Key a='b'>é&lt;<![CDATA[&lt;]]>&#1;</Key>\n<Size>7</Size></Contents></s3:ListBucketResult>";
+    let files = Page::parse(xml).unwrap().files;
+    assert_eq!(files, [("é<&lt;&#1;".to_owned(), Some(7))]);
 }
 
 #[tokio::test]
@@ -147,7 +157,7 @@ async fn no_answer_is_read_without_a_limit() {
     let error = folder.get("one", usize::MAX - 1).await.unwrap_err().0;
     assert!(error.ends_with("AccessDenied"), "{error}");
 
-    let page = "200 OK\r\n\r\n<ListBucketResult><NextContinuationToken>t</NextContinuationToken>";
+    let page = "200 OK\r\n\r\n<ListBucketResult><NextContinuationToken>t</NextContinuationToken></ListBucketResult>";
     let (folder, seen) = served(&[page]).await;
     assert!(folder.list("").await.unwrap_err().0.contains("1000 pages"));
     assert_eq!(seen.try_iter().count(), MAX_PAGES);
