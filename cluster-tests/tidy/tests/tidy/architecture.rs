@@ -350,6 +350,7 @@ const ALLOWED_IN_PURE: &[&str] = &[
     "base64",
     "encoding_rs",
     "percent-encoding",
+    "shell-words",
     "sha2",
     "strsim",
     "saphyr-parser",

@@ -213,10 +213,7 @@ impl Ssh {
         arguments.extend(port.map(|port| format!("-p{port}")));
         arguments.extend(["--", host.trim_matches(['[', ']']), REMOTE_CLIENT].map(String::from));
         if !socket.is_empty() {
-            arguments.push(format!(
-                "'--host=unix:///{}'",
-                socket.replace('\'', r"'\''")
-            ));
+            arguments.push(notation::words::quote(&format!("--host=unix:///{socket}")));
         }
         arguments.push("system dial-stdio".to_owned());
         Ok(Ssh {

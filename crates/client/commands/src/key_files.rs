@@ -41,7 +41,7 @@ fn project_file(path: &Path, home: Option<&Path>) -> Option<PathBuf> {
 }
 
 fn quoted(path: &Path) -> String {
-    format!("'{}'", path.display().to_string().replace('\'', r"'\''"))
+    notation::words::quote(&path.to_string_lossy())
 }
 
 fn refusal(flag: &str, file: &Path, home: Option<&Path>) -> Option<String> {

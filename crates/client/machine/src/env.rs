@@ -60,7 +60,7 @@ impl Shell {
         match self {
             Shell::Sh => format!("export {name}=\"{}\"", escaped("\"\\$`", '\\')),
             Shell::Fish => format!("set -gx {name} \"{}\";", escaped("\"\\$", '\\')),
-            Shell::Tcsh => format!("setenv {name} {};", crate::ssh::quote(value)),
+            Shell::Tcsh => format!("setenv {name} {};", notation::words::quote(value)),
             Shell::Powershell => format!("$Env:{name} = \"{}\"", escaped("\"$`", '`')),
             Shell::Cmd => format!("SET {name}={}", escaped("^&|<>", '^')),
             Shell::Emacs => format!("(setenv \"{name}\" \"{}\")", escaped("\"\\", '\\')),

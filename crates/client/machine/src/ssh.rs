@@ -1,6 +1,7 @@
 //! Runs commands on a host with the system's `ssh`, so that the user's keys, agent, jump hosts and known hosts apply.
 
 use client::{Error, SharedSsh};
+use notation::words::quote;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::os::unix::process::CommandExt;
@@ -257,11 +258,6 @@ pub(crate) fn exec(mut command: Command) -> Error {
     let source = command.exec();
     let what = format!("cannot run {}", command.get_program().display());
     Error::File { what, source }
-}
-
-/// Quotes a word for `sh`.
-pub(crate) fn quote(word: &str) -> String {
-    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! What a run found. It is printed at the end, all at once.
 
-use crate::project::quoted;
+use notation::words::quote;
 use std::collections::BTreeSet;
 
 /// What a finding means for its object.
@@ -39,7 +39,7 @@ impl Report {
     /// Adds an error, unless `--accept` has its name.
     pub(crate) fn refuse(&mut self, object: &str, name: &str, text: &str) {
         if !self.accepts(name) {
-            let text = format!("{text}; or pass --accept {}", quoted(name));
+            let text = format!("{text}; or pass --accept {}", quote(name));
             self.add(Level::Error, object, text);
         }
     }

@@ -1,4 +1,13 @@
-//! Splits a command line into words as a shell does, without expansions or operators.
+//! Splits a command line into words as a shell does, without expansions or operators, and quotes words for a shell.
+
+/// Quotes a word for a shell, unless that is needless. A leading `~` is quoted too.
+pub fn quote(word: &str) -> String {
+    match shell_words::quote(word) {
+        // The library knows only POSIX's special characters. Bash and zsh also expand braces and their history.
+        bare if bare == word && word.contains(['{', '!']) => format!("'{word}'"),
+        quoted => quoted.into_owned(),
+    }
+}
 
 /// Splits `text` into words. Quotes and backslashes preserve whitespace, and `#` starts a comment.
 pub fn split(text: &str) -> Result<Vec<String>, String> {
@@ -64,7 +73,18 @@ pub fn split_all(text: &str) -> Result<Words, String> {
 
 #[cfg(test)]
 mod tests {
-    use super::split;
+    use super::{quote, split};
+
+    #[test]
+    fn only_special_words_are_quoted() {
+        for plain in ["./a-b_c.d", "ssh://me@old:22", "é"] {
+            assert_eq!(quote(plain), plain);
+        }
+        for special in ["", "a b", "$(a)", "~/a", "a=b", "{a,b}", "a!b", "a\nb", "*"] {
+            assert_eq!(quote(special), format!("'{special}'"));
+        }
+        assert_eq!(quote("it's!"), r"'it'\''s!'");
+    }
 
     #[test]
     fn words() {

@@ -10,9 +10,10 @@ pub(crate) use facts::{Facts, PROBE};
 pub(crate) use options::EngineOptions;
 
 use crate::progress::Progress;
-use crate::ssh::{Login, quote};
+use crate::ssh::Login;
 use crate::store::Machine;
 use client::Result;
+use notation::words::quote;
 
 /// Returns a name and the text of a file of the package.
 macro_rules! packaged {

@@ -1,7 +1,7 @@
 //! The options of a machine's daemon. They are flags in a script, so `daemon.json` remains the user's.
 
-use crate::ssh::quote;
 use clap::Args;
+use notation::words::quote;
 use serde::{Deserialize, Serialize};
 
 /// The `--engine` flags, stored under docker-machine's names.

@@ -6,6 +6,7 @@ use crate::report::{Level, Report};
 use api_types::StringMap;
 use compose::containers::labels;
 use deploy::stack::FileChoice;
+use notation::words::quote;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -83,7 +84,7 @@ pub(super) fn deploy_flags(choice: &FileChoice) -> String {
         ("--profile", &choice.profiles),
     ];
     let each = |(flag, values): (&'static str, &Vec<String>)| {
-        String::from_iter(values.iter().map(|it| format!("{flag} {} ", quoted(it))))
+        String::from_iter(values.iter().map(|it| format!("{flag} {} ", quote(it))))
     };
     all.map(each).concat()
 }
@@ -162,32 +163,21 @@ async fn fetch(old: &Old, origin: &Origin, path: &str) -> Option<Vec<u8>> {
     Some(content)
 }
 
-pub(crate) fn quoted(word: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./@:".contains(it);
-    match word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
-}
-
 /// The command that copies paths from the directory of the host at `address` into the working directory.
 pub(super) fn fetch_command(address: &str, directory: &str, paths: &[String]) -> String {
-    let paths = Vec::from_iter(paths.iter().map(|it| quoted(&format!("./{it}"))));
-    let pack = format!("tar -chf - -C {} {}", quoted(directory), paths.join(" "));
+    let paths = Vec::from_iter(paths.iter().map(|it| quote(&format!("./{it}"))));
+    let pack = format!("tar -chf - -C {} {}", quote(directory), paths.join(" "));
     let Some(address) = address.strip_prefix("ssh://") else {
         return format!("{pack} | tar -xf -");
     };
     let host = address.split('/').next().unwrap_or_default();
     // The remote shell splits the words again.
     let pack = if pack.contains('\'') {
-        quoted(&pack)
+        quote(&pack)
     } else {
         pack
     };
-    format!(
-        "ssh {} {pack} | tar -xf -",
-        quoted(&format!("ssh://{host}"))
-    )
+    format!("ssh {} {pack} | tar -xf -", quote(&format!("ssh://{host}")))
 }
 
 /// Names the services that none of the `active` profiles has, such as a job that a crontab runs.
@@ -196,7 +186,7 @@ pub(super) fn name_inactive(written: &Written, active: &[String], report: &mut R
         if !active.iter().any(|it| it == "*" || profiles.contains(it)) {
             report.add(Level::Step, &format!("service {service}"), format!(
                 "it is left out, unless the deploy gets --profile {}. If a crontab of the old host runs it, also give it an `x-schedule`",
-                quoted(&profiles[0])
+                quote(&profiles[0])
             ));
         }
     }

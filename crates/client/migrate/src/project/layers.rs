@@ -1,7 +1,6 @@
 //! Finds the data that the project's containers have outside of their mounts. No copy has it, and a task would lose it.
 
 use super::Run;
-use super::files::quoted;
 use super::layout::{is_up, name_of, service_of};
 use super::old::Old;
 use crate::report::{Level, Report};
@@ -10,6 +9,7 @@ use api_types::container::Summary;
 use api_types::files::FileChange;
 use client::{Error, Result, escape};
 use commands::layer::{Kind, is_database, is_regular, suspects};
+use notation::words::quote;
 use std::io::Read;
 
 /// The files that a refusal names.
@@ -128,7 +128,7 @@ impl Old {
                 };
                 format!(
                     "files outside of its mounts would stay behind: {named}{more}. To keep them, stop it on {host}, save each with `{program} cp -a {} .`, and recreate it with a mount that has them",
-                    quoted(&format!("{name}:{first}"))
+                    quote(&format!("{name}:{first}"))
                 )
             }
         };

@@ -25,7 +25,6 @@ mod verdict;
 mod watch;
 mod witness;
 
-pub(crate) use files::quoted;
 pub(crate) use old::Old;
 
 use crate::MigrateArgs;

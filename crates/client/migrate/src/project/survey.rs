@@ -33,7 +33,7 @@ pub(super) fn refuse_remapped(data: &Data, report: &mut Report) {
     let (name, Origin::Volume(source) | Origin::Path(source)) = (&data.name, &data.origin);
     report.add(Level::Error, &format!("volume {name}"), format!(
         "Docker uses userns-remap, so the copy would have the wrong owners. Stop the project, pipe the output of 'docker run --rm -v {}:/v:ro busybox tar -cC /v .' into 'starling volume import {name}', and pass --skip {name}",
-        files::quoted(source)
+        notation::words::quote(source)
     ));
 }
 

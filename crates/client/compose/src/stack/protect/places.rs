@@ -1,6 +1,7 @@
 //! Whose path the source of a bind is: the client's or the hosts'.
 
 use notation::mounts::has_user_files;
+use notation::words::quote;
 
 use super::directory_volume;
 use crate::Project;
@@ -45,12 +46,12 @@ impl BindSource {
     }
 }
 
-/// A path as a shell reads it, for the commands in messages.
+/// A path as a shell reads it, for the commands in messages. The shell still expands a leading `~`.
 pub(super) fn quoted(path: &str) -> String {
-    let is_plain = |it: char| it.is_alphanumeric() || "-_./~@:".contains(it);
-    match path.chars().all(is_plain) {
-        true => path.to_owned(),
-        false => format!("'{}'", path.replace('\'', r"'\''")),
+    match path.strip_prefix("~/") {
+        Some(rest) => format!("~/{}", quote(rest)),
+        None if path == "~" => path.to_owned(),
+        None => quote(path),
     }
 }
 

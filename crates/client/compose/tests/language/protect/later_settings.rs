@@ -271,6 +271,15 @@ fn an_empty_directory_outside_of_the_project_needs_no_option_until_it_has_a_file
 }
 
 #[test]
+fn a_printed_path_leaves_the_home_directory_to_the_shell() {
+    let mut swarm = Swarm::with(&["?../my logs/"]);
+    swarm.disk.git = None;
+    swarm.disk.files.insert("/ann/my logs/a".into(), "1".into());
+    let refusal = swarm.deploy(&service("web", "'~/my logs:/l:ro'"), "--protect");
+    has(&refusal.unwrap_err(), "`--upload ~/'my logs'`");
+}
+
+#[test]
 fn an_untracked_file_outlasts_another_shape_of_its_mount() {
     let laptop = ["conf/a=1", "!conf/key=k", "!key.pem=p"];
     for (before, after, clone, lacks) in [
