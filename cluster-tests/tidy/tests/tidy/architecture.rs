@@ -57,11 +57,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("registry", &["notation"]),
     ("reserve", &[]),
     ("oci", &[]),
+    ("tarball", &[]),
     ("dockerfile", &["notation", "oci"]),
     (
         "images",
         &[
-            "disk", "metrics", "notation", "oci", "registry", "reserve", "rooted",
+            "disk", "metrics", "notation", "oci", "registry", "reserve", "rooted", "tarball",
         ],
     ),
     ("network", &["notation", "disk", "metrics", "model"]),
@@ -158,6 +159,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "client",
             "console",
             "backup",
+            "tarball",
         ],
     ),
     (
@@ -211,6 +213,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "console",
             "commands",
             "deploy",
+            "tarball",
         ],
     ),
     ("dashboard", &["client", "console"]),

@@ -7,6 +7,7 @@ use flate2::bufread::GzDecoder;
 use lzma_rust2::XzReader;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
+use tarball::skip_zeros;
 
 /// The number of bytes inspected: enough to recognize a tar.
 pub(crate) const HEAD: usize = 262;
@@ -115,18 +116,6 @@ impl<R: Read> Read for Decompressed<R> {
                 .map_err(|error| io::Error::new(error.kind(), format!("xz: {error}"))),
             Self::Zstd(reader) => reader.read(buffer),
         }
-    }
-}
-
-/// Skips padding, and returns whether anything follows. bsdtar pads even compressed output if it goes to a pipe.
-pub(crate) fn skip_zeros(source: &mut impl BufRead) -> io::Result<bool> {
-    loop {
-        let bytes = source.fill_buf()?;
-        let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
-        if zeros == 0 {
-            return Ok(!bytes.is_empty());
-        }
-        source.consume(zeros);
     }
 }
 

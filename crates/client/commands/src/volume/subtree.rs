@@ -4,16 +4,15 @@
 
 use client::{Error, Result};
 use tar::{EntryType, Header};
+use tarball::BLOCK;
+use tarball::write::Record;
 
-const BLOCK: usize = 512;
 /// The bytes of a member's PAX records. A file's attributes have far less.
 const MAX_RECORDS: u64 = 16 << 20;
 /// The mode of the empty files on which hosts mount uploads. In another place, no host would find and remove them.
 const MOUNT_POINT: u32 = 0o1444;
 /// The keys that may have a member's name, the weakest first.
 const NAME_KEYS: [&[u8]; 2] = [b"path", b"GNU.sparse.name"];
-
-type Records = Vec<(Vec<u8>, Vec<u8>)>;
 
 /// Changes an archive piece by piece.
 #[derive(Default)]
@@ -23,7 +22,7 @@ pub(crate) struct Subtree {
     /// The bytes that are not a whole header yet.
     pending: Vec<u8>,
     /// Those for the next member.
-    records: Records,
+    records: Vec<Record>,
     /// The bytes that remain of a member's data, and whether they are passed on.
     data: (u64, bool),
     is_found: bool,
@@ -46,40 +45,10 @@ fn invalid<T>() -> Result<T> {
 }
 
 /// Appends a member's header, after one with its records.
-fn write(out: &mut Vec<u8>, mut header: Header, records: &Records) {
-    let mut text = Vec::new();
-    for (key, value) in records {
-        // The length counts its own digits.
-        let (rest, digits) = (key.len() + value.len() + 3, |it: usize| {
-            it.to_string().len()
-        });
-        let length = format!("{} ", rest + digits(rest + digits(rest)));
-        text.extend([length.as_bytes(), key, b"=", value, b"\n"].concat());
-    }
-    let mut extension = Header::new_ustar();
-    extension.as_old_mut().name[..9].copy_from_slice(b"PaxHeader");
-    extension.set_entry_type(EntryType::XHeader);
-    extension.set_mode(0o600);
-    extension.set_size(text.len() as u64);
-    extension.set_cksum();
-    text.resize(text.len().next_multiple_of(BLOCK), 0);
+fn write(out: &mut Vec<u8>, mut header: Header, records: &[Record]) {
     header.set_cksum();
-    out.extend([extension.as_bytes(), &text[..], header.as_bytes()].concat());
-}
-
-/// Values may have line breaks, which the library takes for the ends of records.
-fn parse(mut text: &[u8]) -> Option<Records> {
-    let mut records = Records::new();
-    while !text.is_empty() {
-        let space = text.iter().position(|it| *it == b' ')?;
-        let length: usize = str::from_utf8(&text[..space]).ok()?.parse().ok()?;
-        let (record, rest) = text.split_at_checked(length)?;
-        let record = record.get(space + 1..length.checked_sub(1)?)?;
-        let (key, value) = record.split_at(record.iter().position(|it| *it == b'=')?);
-        records.push((key.into(), value[1..].into()));
-        text = rest;
-    }
-    Some(records)
+    out.extend(tarball::write::extension(records));
+    out.extend(header.as_bytes());
 }
 
 impl Subtree {
@@ -140,11 +109,7 @@ impl Subtree {
             let (mut outer, mut path) = (header.clone(), "./".to_owned());
             outer.set_mode(0o755);
             for name in self.into.split_terminator('/') {
-                write(
-                    out,
-                    outer.clone(),
-                    &vec![(b"path".into(), path.clone().into())],
-                );
+                write(out, outer.clone(), &[(b"path".into(), path.clone().into())]);
                 path = format!("{path}{name}/");
             }
         }
@@ -174,7 +139,8 @@ impl Subtree {
                 EntryType::XHeader if size > MAX_RECORDS => return invalid(),
                 EntryType::XHeader if (after.len() as u64) < size => break,
                 EntryType::XHeader => {
-                    self.records = parse(&after[..size as usize]).map_or_else(invalid, Ok)?;
+                    let records = tarball::Records::parse(&after[..size as usize]);
+                    self.records = records.or_else(|_| invalid())?.0;
                     false
                 }
                 _ => self.member(header, &mut out)?,

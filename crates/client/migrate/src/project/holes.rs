@@ -1,10 +1,12 @@
 //! Puts holes back into an archive. Docker's has zeros in their place, and an import writes all that it gets.
 
-use crate::decide::archive::{BLOCK_BYTES, Member, SPARSE_NAME, SPARSE_SIZE, number, relative};
+use crate::decide::archive::{Member, relative};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::ops::Range;
 use tar::{EntryType, Header};
+use tarball::write::{self, padding};
+use tarball::{BLOCK, Chunk, Records};
 
 /// The zeros from which a file gets holes. Finding them takes a second reading of it, while the project is stopped.
 const MIN_HOLE_BYTES: u64 = 1 << 20;
@@ -17,55 +19,11 @@ pub(super) fn is_sparse(member: &Member) -> bool {
     lengths.sum::<u64>() >= MIN_HOLE_BYTES
 }
 
-fn padding(size: u64) -> u64 {
-    size.next_multiple_of(BLOCK_BYTES as u64) - size
-}
-
 fn pass(from: &mut impl Read, bytes: u64, to: &mut impl Write) -> io::Result<()> {
     match io::copy(&mut from.take(bytes), to)? == bytes {
         true => Ok(()),
         false => Err(io::ErrorKind::UnexpectedEof.into()),
     }
-}
-
-fn pad(size: u64, to: &mut impl Write) -> io::Result<()> {
-    pass(&mut io::repeat(0), padding(size), to)
-}
-
-/// The keys and values of a PAX header. The library splits at line feeds, which the value of an attribute may have.
-fn records(mut text: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
-    let (mut all, invalid) = (Vec::new(), || io::Error::other("a PAX header is invalid"));
-    while let Some(space) = text.iter().position(|it| *it == b' ') {
-        let length = usize::try_from(number(&text[..space])?).map_err(|_| invalid())?;
-        let pair = text.get(space + 1..length.saturating_sub(1));
-        let pair = pair.ok_or_else(invalid)?;
-        let sign = pair.iter().position(|it| *it == b'=').ok_or_else(invalid)?;
-        all.push((pair[..sign].to_vec(), pair[sign + 1..].to_vec()));
-        text = &text[length..];
-    }
-    Ok(all)
-}
-
-fn write_records(records: &[(Vec<u8>, Vec<u8>)], to: &mut impl Write) -> io::Result<()> {
-    let mut text = Vec::new();
-    for (key, value) in records {
-        // The length counts its own digits.
-        let (rest, digits) = (key.len() + value.len() + 3, |it: usize| {
-            it.to_string().len()
-        });
-        let length = format!("{} ", rest + digits(rest + digits(rest)));
-        text.extend([length.as_bytes(), key, b"=", value, b"\n"].concat());
-    }
-    if text.is_empty() {
-        return Ok(());
-    }
-    let mut header = Header::new_ustar();
-    header.set_path("PaxHeader")?;
-    header.set_entry_type(EntryType::XHeader);
-    header.set_size(text.len() as u64);
-    header.set_cksum();
-    to.write_all(&[&header.as_bytes()[..], &text].concat())?;
-    pad(text.len() as u64, to)
 }
 
 /// Copies an archive, with the files of `holes` in GNU's sparse format 1.0. The copy is verified later, so wrong holes
@@ -74,7 +32,7 @@ pub(super) fn restore(mut from: impl Read, holes: &Holes, to: &mut impl Write) -
     let (mut header, mut extension) = (Header::new_old(), Vec::new());
     loop {
         from.read_exact(header.as_mut_bytes())?;
-        if header.as_bytes() == &[0; BLOCK_BYTES] {
+        if header.as_bytes() == &[0; BLOCK] {
             to.write_all(header.as_bytes())?;
             return io::copy(&mut from, to).map(drop);
         }
@@ -83,48 +41,43 @@ pub(super) fn restore(mut from: impl Read, holes: &Holes, to: &mut impl Write) -
             pass(&mut from, padding(header.entry_size()?), &mut io::sink())?;
             continue;
         }
-        let mut records = records(&std::mem::take(&mut extension))?;
-        let value = |key: &[u8]| records.iter().find(|it| it.0 == key).map(|it| &it.1);
-        let size = value(b"size").map_or(header.entry_size(), |it| number(it))?;
-        let name = (value(b"path").cloned()).unwrap_or_else(|| header.path_bytes().into_owned());
+        let mut records = Records::parse(&std::mem::take(&mut extension))?;
+        let size = records.number("size")?.map_or(header.entry_size(), Ok)?;
+        let name = records
+            .get(b"path")
+            .map_or_else(|| header.path_bytes().into_owned(), Vec::from);
         let (EntryType::Regular, Some(own)) = (header.entry_type(), holes.get(&relative(&name)))
         else {
-            write_records(&records, to)?;
+            to.write_all(&write::extension(&records.0))?;
             to.write_all(header.as_bytes())?;
             pass(&mut from, size + padding(size), to)?;
             continue;
         };
         let (mut runs, mut at) = (Vec::new(), 0);
-        for hole in own.iter().filter(|it| it.end <= size) {
-            runs.extend((at < hole.start).then_some(at..hole.start));
+        let own = own.iter().filter(|hole| hole.end <= size).cloned();
+        for hole in own.chain(Some(size..size)) {
+            if at < hole.start {
+                runs.push(Chunk {
+                    offset: at,
+                    length: hole.start - at,
+                });
+            }
             at = hole.end;
         }
-        runs.push(at..size);
-        let lines = (runs.iter()).map(|it| format!("{}\n{}\n", it.start, it.end - it.start));
-        let map = format!("{}\n{}", runs.len(), String::from_iter(lines));
-        let (map_bytes, data) = (map.len() as u64, runs.iter().map(|it| it.end - it.start));
-        let stored = map_bytes + padding(map_bytes) + data.sum::<u64>();
-        records.retain(|it| it.0 != b"size");
-        let sparse = [
-            ("GNU.sparse.major", b"1".to_vec()),
-            ("GNU.sparse.minor", b"0".to_vec()),
-            (SPARSE_NAME, name),
-            (SPARSE_SIZE, size.to_string().into_bytes()),
-        ];
-        // They come first, for the library.
-        records.splice(..0, sparse.map(|(key, value)| (key.into(), value)));
-        write_records(&records, to)?;
+        let map = write::sparse_map(&runs, size);
+        let stored = map.len() as u64 + runs.iter().map(|run| run.length).sum::<u64>();
+        records.0.retain(|(key, _)| key != b"size");
+        records.0.splice(..0, write::sparse_records(&name, size));
         header.set_size(stored);
         header.set_cksum();
-        to.write_all(&[&header.as_bytes()[..], map.as_bytes()].concat())?;
-        pad(map_bytes, to)?;
+        to.write_all(&[&write::extension(&records.0), &header.as_bytes()[..], &map].concat())?;
         at = 0;
         for run in runs {
-            pass(&mut from, run.start - at, &mut io::sink())?;
-            pass(&mut from, run.end - run.start, to)?;
-            at = run.end;
+            pass(&mut from, run.offset - at, &mut io::sink())?;
+            pass(&mut from, run.length, to)?;
+            at = run.offset + run.length;
         }
-        pass(&mut from, padding(size), &mut io::sink())?;
-        pad(stored, to)?;
+        pass(&mut from, size - at + padding(size), &mut io::sink())?;
+        pass(&mut io::repeat(0), padding(stored), to)?;
     }
 }

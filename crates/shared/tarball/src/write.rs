@@ -45,17 +45,19 @@ pub fn headers(mut header: Header, name: &[u8], link: &[u8], mut records: Vec<Re
             records.push((key.into(), value.to_vec()));
         }
     }
-    let mut bytes = Vec::new();
-    if !records.is_empty() {
-        let text: Vec<u8> = records.iter().flat_map(record).collect();
-        let mut extension = blank(EntryType::XHeader);
-        extension.set_size(text.len() as u64);
-        bytes = headers(extension, b"PaxHeader", b"", Vec::new());
-        bytes.extend(padded(text));
-    }
     header.set_cksum();
-    bytes.extend(header.as_bytes());
-    bytes
+    [&extension(&records), &header.as_bytes()[..]].concat()
+}
+
+/// The extended header with these records, or nothing if there are none.
+pub fn extension(records: &[Record]) -> Vec<u8> {
+    if records.is_empty() {
+        return Vec::new();
+    }
+    let text: Vec<u8> = records.iter().flat_map(record).collect();
+    let mut header = blank(EntryType::XHeader);
+    header.set_size(text.len() as u64);
+    [headers(header, b"PaxHeader", b"", Vec::new()), padded(text)].concat()
 }
 
 /// `<length> <key>=<value>\n`, where the length counts its own digits.

@@ -177,6 +177,12 @@ fn damaged_tars_are_refused() {
         // A tar that is cut between two members, or in the last block's padding, looks complete.
         let whole = matches!(length, 1512..=1536 | 2058..);
         assert_eq!(read_all(&tar[..length]).is_ok(), whole, "{length}");
+        let mut reader = TarReader::new(&tar[..length]);
+        while let Ok(Some(_)) = reader.next_entry() {}
+        assert!(
+            !whole || reader.drain().is_ok() == (length == 1536),
+            "{length}"
+        );
     }
     let mut damaged = tar.clone();
     damaged[0] = b'x';

@@ -3,16 +3,18 @@
 use std::io;
 
 use super::corrupt;
+use super::write::Record;
 
 /// The prefix of extended attributes, as star, GNU tar and Docker write them.
 const XATTR: &[u8] = b"SCHILY.xattr.";
 
 /// Records in their order; a later one of the same key wins.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Records(Vec<(Vec<u8>, Vec<u8>)>);
+pub struct Records(pub Vec<Record>);
 
 impl Records {
-    pub(super) fn parse(mut data: &[u8]) -> io::Result<Self> {
+    /// Parses the data of an extended header.
+    pub fn parse(mut data: &[u8]) -> io::Result<Self> {
         let mut records = Vec::new();
         // Some programs fill the rest with NULs.
         while data.first().is_some_and(|byte| *byte != 0) {
@@ -43,13 +45,13 @@ impl Records {
     }
 
     /// The last value of `key`. An empty value cancels an earlier one (POSIX), so it counts as absent.
-    pub(super) fn get(&self, key: &[u8]) -> Option<&[u8]> {
+    pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         let (_, value) = self.0.iter().rev().find(|(k, _)| k == key)?;
         (!value.is_empty()).then_some(value.as_slice())
     }
 
     /// A decimal number.
-    pub(super) fn number(&self, key: &str) -> io::Result<Option<u64>> {
+    pub fn number(&self, key: &str) -> io::Result<Option<u64>> {
         let Some(value) = self.get(key.as_bytes()) else {
             return Ok(None);
         };
