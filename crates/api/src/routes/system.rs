@@ -191,15 +191,10 @@ fn full_disks<'a>(nodes: impl Iterator<Item = &'a model::Node>) -> Option<String
     const NAMED: usize = 5;
     let full =
         nodes.filter(|it| it.disk_nearly_full() && it.status.state == model::NodeState::Ready);
-    let mut names = Vec::from_iter(full.map(|node| node.hostname().to_owned()));
-    if names.len() > NAMED {
-        let more = names.split_off(NAMED).len();
-        names.push(format!("{more} more"));
-    }
+    let names = notation::text::listed(full.map(model::Node::hostname), NAMED);
     (!names.is_empty()).then(|| {
         format!(
-            "WARNING: no new tasks go to {}, where the disk is nearly full: `starling swarm doctor` tells how much to free",
-            names.join(", ")
+            "WARNING: no new tasks go to {names}, where the disk is nearly full: `starling swarm doctor` tells how much to free"
         )
     })
 }

@@ -277,15 +277,11 @@ impl Engine {
             }
             all.extend(container.hidden.get().into_iter().flatten().cloned());
         }
-        let more = match all.len().saturating_sub(MAX_NAMED) {
-            0 => String::new(),
-            count => format!(", and {count} more"),
-        };
-        let named = Vec::from_iter(all.into_iter().take(MAX_NAMED)).join(", ");
+        let named = notation::text::listed(all, MAX_NAMED);
         (!named.is_empty()).then(|| {
             Problem::warning(
                 "uploads",
-                format!("uploaded settings hide files with other content: {named}{more}"),
+                format!("uploaded settings hide files with other content: {named}"),
                 "to use such a file, remove the setting from Git and deploy; otherwise rename it on that host with 'starling run --rm -v VOLUME:/v IMAGE mv /v/FILE /v/FILE.old', and restart its service",
             )
         })

@@ -195,14 +195,10 @@ impl Cluster {
         const NAMED: usize = 5;
         self.trust.rotation.as_ref()?;
         let named = |node: &Node| Some(format!("{} ({})", node.hostname(), self.waits_for(node)?));
-        let mut waited: Vec<String> = nodes.filter_map(named).collect();
-        if waited.len() > NAMED {
-            let more = waited.split_off(NAMED).len();
-            waited.push(format!("{more} more"));
-        }
+        let waited = notation::text::listed(nodes.filter_map(named), NAMED);
         let problem = match waited.is_empty() {
             true => "a rotation of the CA is under way".to_owned(),
-            false => format!("a rotation of the CA waits for {}", waited.join(", ")),
+            false => format!("a rotation of the CA waits for {waited}"),
         };
         let remedy = "follow it with `starling swarm ca --wait`, or finish it without absent nodes with `starling swarm ca --skip-absent`";
         Some(Problem::warning(Problem::CERTIFICATES, problem, remedy))

@@ -24,6 +24,20 @@ pub fn printable_lines(text: &str) -> String {
     text.char_indices().map(shown).collect()
 }
 
+/// Names the first `limit` items and counts the others: `a, b and 3 more`.
+pub fn listed(items: impl IntoIterator<Item = impl AsRef<str>>, limit: usize) -> String {
+    let mut items = items.into_iter();
+    let first = items
+        .by_ref()
+        .take(limit)
+        .map(|item| item.as_ref().to_owned());
+    let names = Vec::from_iter(first).join(", ");
+    match items.count() {
+        0 => names,
+        more => format!("{names} and {more} more"),
+    }
+}
+
 /// Two lowercase hexadecimal digits for each byte.
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -99,6 +113,12 @@ mod tests {
         assert_eq!(read(b"#\xfc\na").unwrap(), "#\u{fffd}\na");
         assert!(read(b"#\xfc\n\xfc").unwrap_err().starts_with("line 2 "));
         assert_eq!(decode_lossy(b"\xfc\na"), "\u{fffd}\na");
+    }
+
+    #[test]
+    fn a_long_list_ends_with_a_count() {
+        let lists = [0, 2, 4].map(|length| listed(&["a", "b", "c", "d"][..length], 2));
+        assert_eq!(lists, ["", "a, b", "a, b and 2 more"]);
     }
 
     #[test]

@@ -26,10 +26,7 @@ pub(crate) fn of_swarm(view: &Store, now: Timestamp) -> Vec<Problem> {
     }
     let problem = |(host, entries): (&str, Vec<&Relocation>)| {
         let volumes = BTreeSet::from_iter(entries.iter().map(|it| it.volume.as_str()));
-        let mut names = Vec::from_iter(volumes.iter().copied().take(MAX_NAMES)).join(", ");
-        if volumes.len() > MAX_NAMES {
-            names += &format!(" and {} more", volumes.len() - MAX_NAMES);
-        }
+        let names = notation::text::listed(&volumes, MAX_NAMES);
         let worst = entries
             .iter()
             .max_by_key(|it| (it.age, !it.has_all_writes))?;

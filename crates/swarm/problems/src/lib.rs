@@ -197,11 +197,8 @@ pub fn by_cause(all: Vec<Problem>) -> Vec<Problem> {
         };
         problem.text += &format!(
             "; the same holds for {}",
-            others[..others.len().min(MAX_NAMES)].join(", ")
+            notation::text::listed(others, MAX_NAMES)
         );
-        if others.len() > MAX_NAMES {
-            problem.text += &format!(" and {} more", others.len() - MAX_NAMES);
-        }
         (problem.volume == *first).then_some(problem)
     };
     all.into_iter().filter_map(merged).collect()

@@ -98,14 +98,10 @@ pub(crate) fn of_swarm(
 
 /// One note for the claims on a lost host that no task waits for. There is at least one.
 fn of_unused(claims: &[&Claim]) -> Problem {
-    let named = claims.iter().take(MAX_NAMED).map(|it| it.volume.as_str());
-    let (names, Claim { node, host, .. }) = (Vec::from_iter(named).join(", "), claims[0]);
-    let more = match claims.len().saturating_sub(MAX_NAMED) {
-        0 => String::new(),
-        more => format!(" and {more} more"),
-    };
+    let names = notation::text::listed(claims.iter().map(|claim| claim.volume.as_str()), MAX_NAMED);
+    let Claim { node, host, .. } = claims[0];
     let text =
-        format!("{host} is down or removed, and has volumes that no service mounts: {names}{more}");
+        format!("{host} is down or removed, and has volumes that no service mounts: {names}");
     let remedy = "if you no longer need one, run 'starling volume release VOLUME'";
     on_host(host, Kind::VolumesUnused.note(node.as_str(), text, remedy))
 }

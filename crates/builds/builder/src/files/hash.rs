@@ -114,14 +114,8 @@ impl FileHasher {
     pub(super) fn finish(mut self) -> Hashed {
         // An entrypoint is seldom deep in a tree.
         self.scripts.sort_by_key(|path| path.matches('/').count());
-        let named = self.scripts.iter().take(NAMED_SCRIPTS);
-        let mut names = named
-            .map(|name| format!("{name:?}"))
-            .collect::<Vec<_>>()
-            .join(", ");
-        if self.scripts.len() > NAMED_SCRIPTS {
-            names += &format!(" and {} more", self.scripts.len() - NAMED_SCRIPTS);
-        }
+        let quoted = self.scripts.iter().map(|name| format!("{name:?}"));
+        let names = notation::text::listed(quoted, NAMED_SCRIPTS);
         let warning = (!names.is_empty()).then(|| format!(
             "the #! line of {names} has a Windows line ending (CRLF): starting such a script fails with \
              \"no such file or directory\"; save it with LF line endings"

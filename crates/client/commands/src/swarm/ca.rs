@@ -7,6 +7,7 @@ use api_types::swarm::{ExternalCa, Node, Swarm, TlsInfo};
 use clap::{ArgGroup, Args};
 use client::{Error, Result};
 use console::session::Session;
+use notation::text::listed;
 use notation::units::parse_positive_duration;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -171,14 +172,6 @@ async fn wait(session: &Session, quiet: bool) -> Result<Swarm> {
     }
 }
 
-fn list(mut names: Vec<String>) -> String {
-    if names.len() > NAMED {
-        let more = names.split_off(NAMED).len();
-        names.push(format!("{more} more"));
-    }
-    names.join(", ")
-}
-
 fn phase(rotation: &CaRotation) -> String {
     let step = match rotation.phase.as_str() {
         "trusting" => "1/3 distributing the new root",
@@ -192,7 +185,7 @@ fn phase(rotation: &CaRotation) -> String {
         .collect();
     match names.is_empty() {
         true => step.into(),
-        false => format!("{step}: waiting for {}", list(names)),
+        false => format!("{step}: waiting for {}", listed(names, NAMED)),
     }
 }
 
@@ -205,14 +198,17 @@ fn ending(expected: &TlsInfo, nodes: &[Node]) -> (String, bool) {
     };
     match (behind(true), behind(false)) {
         (up, _) if !up.is_empty() => {
-            let line = format!("3/3 removing the other root: waiting for {}", list(up));
+            let line = format!(
+                "3/3 removing the other root: waiting for {}",
+                listed(up, NAMED)
+            );
             (line, false)
         }
         (_, absent) if absent.is_empty() => ("All nodes trust only this root.".into(), true),
         (_, absent) => {
             let line = format!(
                 "Done. Absent nodes catch up when they return: {}",
-                list(absent)
+                listed(absent, NAMED)
             );
             (line, true)
         }

@@ -171,15 +171,11 @@ pub(super) fn has_member(claim: &VolumeClaim) -> bool {
 
 /// The note about the volumes that have no standby, no backup and no schedule for one.
 pub(super) fn unprotected(claims: &[VolumeClaim]) -> Option<String> {
-    let mut bare = claims
+    let bare = claims
         .iter()
         .filter(|it| it.unprotected)
         .map(|it| it.volume.as_str());
-    let names = Vec::from_iter(bare.by_ref().take(MAX_NAMES)).join(", ");
-    let more = match bare.count() {
-        0 => String::new(),
-        count => format!(" and {count} more"),
-    };
+    let names = notation::text::listed(bare, MAX_NAMES);
     (!names.is_empty())
-        .then(|| format!("Note: volumes that get neither backups nor a standby: {names}{more}"))
+        .then(|| format!("Note: volumes that get neither backups nor a standby: {names}"))
 }

@@ -363,10 +363,7 @@ pub(super) fn table(report: &Report) -> String {
         while named.len() > 1 && named.join(", ").len() > MAX_NAMED_CHARS {
             named.pop();
         }
-        let services = match row.services.len() - named.len() {
-            0 => named.join(", "),
-            more => format!("{} and {more} more", named.join(", ")),
-        };
+        let services = notation::text::listed(&row.services, named.len());
         table += &format!(
             "{}\t{services}\t{}\n",
             printable(&row.source),

@@ -49,13 +49,12 @@ pub(super) fn merged(texts: impl IntoIterator<Item = String>) -> Vec<String> {
             }
         }
     }
-    let line = |(_, first, mut others): (_, String, Vec<String>)| {
-        let more = others.split_off(others.len().min(MAX_LISTED)).len();
-        match (others.join(", "), more) {
-            (list, _) if list.is_empty() => first,
-            (list, 0) => format!("{first} (likewise: {list})"),
-            (list, more) => format!("{first} (likewise: {list}, and {more} more)"),
-        }
+    let line = |(_, first, others): (_, String, Vec<String>)| match others.is_empty() {
+        true => first,
+        false => format!(
+            "{first} (likewise: {})",
+            notation::text::listed(others, MAX_LISTED)
+        ),
     };
     kinds.into_iter().map(line).collect()
 }

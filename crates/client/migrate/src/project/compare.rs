@@ -390,11 +390,8 @@ impl Original {
                 false => changed.push(shown),
             }
         }
-        let listed = |paths: &[String]| match paths {
-            [] => None,
-            [only] => Some(only.clone()),
-            [first, rest @ ..] => Some(format!("{first} and {} more", rest.len())),
-        };
+        let listed =
+            |paths: &[String]| (!paths.is_empty()).then(|| notation::text::listed(paths, 1));
         if let Some(files) = listed(&lacking) {
             let text = format!("it would lack {files}: fetch that into the checkout");
             to.fails(target, &text);

@@ -121,9 +121,5 @@ fn about(service: &Service, problem: Problem) -> Problem {
 pub(crate) fn names<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
     let mut names = Vec::from_iter(nodes.into_iter().map(Node::hostname));
     names.sort_unstable();
-    let more = names.split_off(names.len().min(MAX_HOSTS)).len();
-    match more {
-        0 => names.join(", "),
-        _ => format!("{} and {more} more", names.join(", ")),
-    }
+    notation::text::listed(names, MAX_HOSTS)
 }

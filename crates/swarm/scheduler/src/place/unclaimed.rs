@@ -50,9 +50,5 @@ pub(super) fn expected_claim<'a>(
 }
 
 fn names(hosts: &[&Node]) -> String {
-    let names = Vec::from_iter(hosts.iter().take(MAX_HOSTS).map(|it| it.hostname())).join(", ");
-    match hosts.len().saturating_sub(MAX_HOSTS) {
-        0 => names,
-        more => format!("{names} and {more} more"),
-    }
+    notation::text::listed(hosts.iter().map(|host| host.hostname()), MAX_HOSTS)
 }
