@@ -10,6 +10,7 @@ pub(crate) use decide::old_copy;
 
 use crate::routes::stacks;
 use crate::{Api, ApiError};
+use backoff::Backoff;
 use decide::{Facts, Step};
 use model::control::{Query, Selector, TaskSelector};
 use model::stack::{RestorePhase, StackAction, StackRestore};
@@ -87,12 +88,12 @@ struct Runner {
 impl Runner {
     /// It ends by being dropped, because another restore may follow before the list of open ones has changed.
     async fn run(mut self) {
-        let mut pause = SHORT_PAUSE;
+        let mut backoff = Backoff::new(SHORT_PAUSE, LONG_PAUSE);
         loop {
             match self.step().await {
                 Ok(Some(short)) => {
                     sleep(short).await;
-                    pause = SHORT_PAUSE;
+                    backoff.reset();
                     continue;
                 }
                 Ok(None) => {}
@@ -100,8 +101,7 @@ impl Runner {
                     tracing::info!(stack = self.name, %error, "a step of a restore is repeated")
                 }
             }
-            sleep(pause).await;
-            pause = LONG_PAUSE.min(pause * 2);
+            sleep(backoff.next_pause()).await;
         }
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 /// Pauses that double up to a limit.
 #[derive(Debug)]
 pub struct Backoff {
+    first: Duration,
     next: Duration,
     longest: Duration,
 }
@@ -16,6 +17,7 @@ impl Backoff {
     /// Begins with `first`.
     pub fn new(first: Duration, longest: Duration) -> Backoff {
         Backoff {
+            first,
             next: first,
             longest,
         }
@@ -26,6 +28,11 @@ impl Backoff {
         let pause = self.next;
         self.next = pause.saturating_mul(2).min(self.longest);
         pause
+    }
+
+    /// Begins again with the first pause.
+    pub fn reset(&mut self) {
+        self.next = self.first;
     }
 }
 
@@ -49,6 +56,8 @@ mod tests {
         let mut backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(5));
         let pauses = [(); 5].map(|()| backoff.next_pause().as_secs());
         assert_eq!(pauses, [1, 2, 4, 5, 5]);
+        backoff.reset();
+        assert_eq!(backoff.next_pause().as_secs(), 1);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use super::advice::identifier;
 use super::transport::Transport;
 use crate::clock::wall;
+use backoff::Backoff;
 use http::StatusCode;
 use instant_acme::{
     Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, ExternalAccountKey,
@@ -239,7 +240,7 @@ impl Server {
     }
 
     async fn wait_while(&self, order: &mut Order, status: OrderStatus) -> Result<(), Failure> {
-        let mut pause = FIRST_POLL_PAUSE;
+        let mut backoff = Backoff::new(FIRST_POLL_PAUSE, MAX_POLL_PAUSE);
         while order.state().status == status {
             let retry_after = self.transport.last().retry_after;
             if retry_after.is_some_and(|asked| asked > STEP_TIMEOUT / 2) {
@@ -249,8 +250,7 @@ impl Server {
                     ..failure
                 });
             }
-            tokio::time::sleep(pause.max(retry_after.unwrap_or_default())).await;
-            pause = MAX_POLL_PAUSE.min(pause * 2);
+            tokio::time::sleep(backoff.next_pause().max(retry_after.unwrap_or_default())).await;
             order.refresh().await.map_err(|error| self.failure(error))?;
         }
         Ok(())

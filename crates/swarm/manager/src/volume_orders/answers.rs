@@ -1,5 +1,6 @@
 //! Answers each part of a node's report about volumes once in each call.
 
+use backoff::Backoff;
 use futures_util::future::BoxFuture;
 use model::volume::orders::{Answer, FromLeader, Part, Report};
 use std::collections::BTreeSet;
@@ -38,7 +39,8 @@ impl Queue {
         take: &Take,
         outbound: &Outbound,
     ) {
-        let (mut answered, mut pause) = (BTreeSet::new(), FIRST_PAUSE);
+        let mut answered = BTreeSet::new();
+        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let mut open = reports.borrow_and_update().parts.clone();
             answered.retain(|number| open.contains_key(number));
@@ -65,10 +67,10 @@ impl Queue {
             }
             tokio::select! {
                 changed = reports.changed() => match changed {
-                    Ok(()) => pause = FIRST_PAUSE,
+                    Ok(()) => backoff.reset(),
                     Err(_) => return,
                 },
-                () = tokio::time::sleep(pause), if !is_done => pause = LONGEST_PAUSE.min(pause * 2),
+                () = tokio::time::sleep(backoff.next_pause()), if !is_done => {}
             }
         }
     }
