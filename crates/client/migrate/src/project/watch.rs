@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// The default of `--timeout`. WordPress has needed a minute on busy hosts, and the site is down meanwhile.
+/// The default of `--timeout`. An application may need a minute to start on a busy host, but the site is down meanwhile.
 const ANSWER_LIMIT: Duration = Duration::from_secs(180);
 /// How long the same tasks must have run, since one that crashes at its start runs for a moment too.
 const STEADY: Duration = Duration::from_secs(5);

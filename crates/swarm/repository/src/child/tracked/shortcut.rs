@@ -1,8 +1,8 @@
-//! What spares a frequent backup the [`refresh`](super::refresh), and an idle volume its backup. Both only list the repository.
+//! Fast paths: skip the catalog's [`refresh`](super::refresh), or an idle volume's whole backup. Both only list the repository.
 //!
-//! Every backup sees each pack and each index that it builds on, so that it never counts after one was lost. In a bucket,
-//! those lists are most of what it downloads. So in a repository of several pages, it lists each of them only once: the
-//! packs here, and the indexes under its lock. It takes the snapshot files from the catalog.
+//! A backup must not succeed if a pack or an index that it refers to is lost, so each one lists them all. In a bucket, those
+//! lists are most of what it downloads. So if a list has several pages, each folder is listed only once: the packs here, and
+//! the indexes under the backup's lock. The names of the snapshot files come from the catalog.
 
 use super::blocks::{has_content, unreadable};
 use super::catalog::{Catalog, Evidence};
@@ -19,10 +19,10 @@ use std::time::SystemTime;
 use volume_fs::Server;
 use volume_fs::changes::{BLOCK, WHOLE, catalog_of, due_blocks};
 
-/// The folders that the backup after a shortcut does not list again. Only backups and prunes change what it needs of
-/// them, and it notices a prune by the indexes.
+/// The folders whose lists the backup reuses after a shortcut. Only backups and prunes change the files that it needs
+/// there, and a prune also changes the indexes, which it compares.
 pub(super) const KNOWN_FOLDERS: [&str; 4] = ["snapshots", "held", "restores", damage::FOLDER];
-/// Those of them that a list has in full although it was cut.
+/// Those of the [`KNOWN_FOLDERS`] that are complete even in a truncated list, because they sort first.
 pub(super) const FOLDERS_BEFORE_CUT: [&str; 2] = ["held", damage::FOLDER];
 
 fn is_compared_in_this_hour(catalog: &Catalog) -> bool {
@@ -35,8 +35,8 @@ pub(super) fn is_refresh_due(catalog: &Catalog) -> bool {
         || !catalog.evidence.as_ref().is_some_and(Evidence::is_recent)
 }
 
-/// Lists the repository. Returns its files if it has all that the catalog needs. A list that is cut says nothing about
-/// the indexes, so `may_cut` is only for a caller whose backup compares them.
+/// Lists the repository. Returns its files if none that the catalog needs is missing. A truncated list lacks the
+/// indexes, so only a caller whose backup compares them later may set `may_cut`.
 fn list_if_whole(session: &Session, catalog: &Catalog, may_cut: bool) -> Result<Option<FileList>> {
     let Some(evidence) = catalog.evidence.as_ref().filter(|it| it.is_recent()) else {
         return Ok(None);
@@ -59,7 +59,8 @@ fn list_if_whole(session: &Session, catalog: &Catalog, may_cut: bool) -> Result<
     Ok(is_whole.then_some(list))
 }
 
-/// Returns the catalog as the baseline if that leaves little for the snapshot to copy, and the repository has all of it.
+/// Skips the refresh: returns the catalog as the backup's baseline, if few blocks have changed since it was made, and the
+/// repository still has all data that it refers to.
 pub(super) fn take(
     session: &Session,
     server: &Server,

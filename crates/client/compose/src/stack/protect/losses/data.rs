@@ -1,4 +1,4 @@
-//! Data that falls out of use while an empty volume begins.
+//! Finds mounts that would get an empty volume in place of their data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,24 +14,25 @@ use crate::stack::protect::places::{Places, below, quoted};
 use crate::stack::protect::{PROTECTED, Work, is_job, key_of, names};
 use crate::stack::{IMAGE, Stack};
 
-/// The superseded volumes that a record lists. Each rename adds one, until its volume is removed.
+/// The most superseded volumes that a stack's record lists. Each rename adds one, until that volume is removed.
 const MAX_SUPERSEDED: usize = 64;
 
-/// A mount of the deploy that takes the place of data.
+/// A new mount that replaces an old one which has data.
 pub(super) struct Replacement<'a> {
     pub(super) old: &'a Use,
     pub(super) new: &'a Use,
-    /// The data.
+    /// Where the data is.
     pub(super) from: Part,
-    /// Where the new mount would need it.
+    /// Where the new mount would expect that data.
     pub(super) to: Part,
 }
 
+/// The stack's mounts before and after the deploy.
 struct Sides<'a> {
     work: &'a Work<'a>,
     /// The mounts of the running services, and the earlier ones whose volumes still exist.
     before: Vec<Use>,
-    /// How many of those are running.
+    /// How many mounts at the start of `before` belong to running services.
     running: usize,
     after: Vec<Use>,
     /// The mounts of the services that the deploy leaves alone.
@@ -48,7 +49,7 @@ fn unmounted(volume: &str) -> Use {
     }
 }
 
-/// Whether an anonymous volume is mounted only because it exists: neither the file nor the image has its path any more.
+/// Whether an anonymous volume is mounted only because it exists: neither the Compose file nor the image declares its path.
 fn is_leftover(work: &Work<'_>, stack: &Stack, mount: &Use, all: &[Use]) -> bool {
     let spec = stack.services.iter().find(|it| it.name == mount.service);
     let Some((spec, declared)) = spec.zip(work.facts.images.get(&mount.service)) else {
@@ -59,7 +60,7 @@ fn is_leftover(work: &Work<'_>, stack: &Stack, mount: &Use, all: &[Use]) -> bool
         .volumes
         .iter()
         .map(|it| &it.target);
-    // Its files then are part of a mount that the file does have.
+    // A volume below another mount has some of that mount's files, so it is still needed.
     let is_around = |other: &Use| {
         other.service == mount.service
             && other.target != mount.target
@@ -72,8 +73,8 @@ fn is_leftover(work: &Work<'_>, stack: &Stack, mount: &Use, all: &[Use]) -> bool
         && !all.iter().any(is_around)
 }
 
-/// The anonymous volumes that a renamed service had inside of a volume that it keeps. Neither its file nor its image may
-/// have their paths, so it gets them only once they exist under its new name.
+/// The anonymous volumes that a renamed service needs under its new name, because they were mounted below a volume that it
+/// keeps. If neither the Compose file nor the image declares their paths, the deploy mounts them only once they exist.
 fn inherited(work: &Work<'_>, stack: &Stack, before: &[Use], after: &[Use]) -> Vec<Use> {
     let mut all = Vec::new();
     for spec in stack
@@ -104,7 +105,8 @@ fn inherited(work: &Work<'_>, stack: &Stack, before: &[Use], after: &[Use]) -> V
     all
 }
 
-/// The anonymous volumes that must follow a volume to another path or service, because they have a part of its files.
+/// The anonymous volumes that are needed where a volume gets another path or service. They were mounted below it, so they
+/// have some of its files.
 fn displaced(work: &Work<'_>, stack: &Stack, before: &[Use], after: &[Use]) -> Vec<Use> {
     let is_left_behind = |old: &&Use| {
         old.part.volume().is_some_and(|it| it.contains(".at."))
@@ -141,7 +143,7 @@ impl<'a> Sides<'a> {
         let leftovers =
             Vec::from_iter(after.extract_if(.., |it| is_leftover(work, stack, it, &all)));
         let is_wanted = |name: &String| stack.services.iter().any(|it| it.name == *name);
-        // A service that left the files before the last deploy has been compared then.
+        // A service that was removed from the Compose files before the last deploy was checked by that deploy.
         let has_left_earlier = |name: &String| {
             let mut mounts = work.before.mounts.iter();
             facts.swarm.record.is_some()
@@ -191,7 +193,8 @@ impl<'a> Sides<'a> {
         after.extend(inherited(work, stack, &before, &after));
         after.extend(displaced(work, stack, &before, &after));
         let running = before.len();
-        // Without a record, `migrate` or a removed stack may have left any volume. Of a running one, only directories count.
+        // Without a record, any volume of the stack may have data, from `migrate` or from before a `stack rm`. While the
+        // stack runs, only the volumes that replace its directories count.
         let own = match &facts.swarm.data {
             Some(data) if facts.deployed.is_empty() => Some(&data.own),
             _ => None,
@@ -238,8 +241,8 @@ impl<'a> Sides<'a> {
         earlier.chain(&self.staying).any(|it| it.part == *part)
     }
 
-    /// Whether no service would use the data any more. One that has always had a directory around it does not count.
-    fn falls_out_of_use(&self, old: &Use) -> bool {
+    /// Whether no service would mount the data any more. Another service that already mounted a parent directory does not count.
+    fn is_abandoned(&self, old: &Use) -> bool {
         let keeps = |new: &Use| {
             old.part.way_to(&new.part).is_some()
                 || (new.part.way_to(&old.part).is_some()
@@ -262,7 +265,8 @@ impl<'a> Sides<'a> {
         (new.part.volume()).is_some_and(|it| self.work.known.contains(it))
     }
 
-    /// A volume in use was not just filled, so a directory in it that nobody has mounted is yet to be created.
+    /// Whether the mount would start empty. A volume that is in use was not filled for this deploy, so a directory in it
+    /// counts as empty unless a running service mounts that directory, or a part of it.
     fn is_empty(&self, new: &Use) -> bool {
         let is_in_use = (self.running().iter()).any(|it| it.part.store == new.part.store);
         let mut running = self.running().iter();
@@ -270,8 +274,8 @@ impl<'a> Sides<'a> {
         !self.exists(new) || (is_in_use && !had_a_part)
     }
 
-    /// Whether the service that had `part` at the path of `new` still has it there, or plainly gets it at another path.
-    /// A volume that the file does not name is not plainly meant to take its place.
+    /// Whether the service that had `part` at the path of `new` keeps it there, or mounts it at a new path. The latter does
+    /// not count if the old path gets a new anonymous volume, which the user has not asked for.
     fn stays_or_moves(&self, part: &Part, new: &Use) -> bool {
         let before = paths(self.running(), &new.service, part);
         let is_anonymous = new.part.volume().is_none_or(|it| it.contains(".at."));
@@ -283,17 +287,17 @@ impl<'a> Sides<'a> {
         new.part == *part || ((!is_anonymous || self.was_mounted(&new.part)) && has_moved())
     }
 
-    /// The data whose place each new mount takes: what its service had at that path, else what falls out of use at a
-    /// path like it, else anything that falls out of use.
+    /// Pairs each new mount with the data that it replaces: what its service had at that path, and abandoned data at a path
+    /// above or below it. Failing both, it takes the most similar of the other abandoned mounts.
     fn replacements(&self) -> Vec<Replacement<'_>> {
-        let fallen = Vec::from_iter(self.before.iter().filter(|it| self.falls_out_of_use(it)));
+        let abandoned = Vec::from_iter(self.before.iter().filter(|it| self.is_abandoned(it)));
         let (mut all, mut unmatched) = (Vec::new(), Vec::new());
         for new in self.after.iter().filter(|it| it.part.store != Store::Host) {
             let count = all.len();
             let mut add = |old, from, to| all.push(Replacement { old, new, from, to });
             let own = seen(self.running(), &new.service, &new.target);
             let own = own.filter(|(old, part)| {
-                // A bind that only lies around the path was read, not filled, by the service.
+                // A read-only mount of a parent directory has no data of this service.
                 (old.target == new.target || old.is_writable) && !self.stays_or_moves(part, new)
             });
             if let Some((old, part)) = own.clone() {
@@ -303,7 +307,11 @@ impl<'a> Sides<'a> {
                 continue;
             }
             let is_new_service = !(self.before.iter()).any(|it| it.service == new.service);
-            for old in fallen.iter().copied().filter(|it| !it.service.is_empty()) {
+            for old in abandoned
+                .iter()
+                .copied()
+                .filter(|it| !it.service.is_empty())
+            {
                 let has_left = !self.after.iter().any(|it| it.service == old.service);
                 let is_successor = old.service == new.service || (is_new_service && has_left);
                 let shows =
@@ -325,9 +333,10 @@ impl<'a> Sides<'a> {
                 unmatched.push(new);
             }
         }
-        let mut left = fallen;
+        let mut left = abandoned;
         left.retain(|old| !all.iter().any(|it| it.old.part == old.part));
-        // A volume that was filled for this deploy accounts for one that was mounted. It tells nothing about one that was not.
+        // A volume that was filled for this deploy is taken for the copy of one abandoned mount, but never of a volume that
+        // no service mounted.
         unmatched.sort_by_key(|it| !self.exists(it));
         for new in unmatched {
             let is_filled = self.exists(new);
@@ -398,8 +407,8 @@ impl<'a> Sides<'a> {
             from: old.part.clone(),
             to: to.clone(),
         };
-        let otherwise = (is_inside && self.falls_out_of_use(old))
-            .then(|| self.loss(&[&whole], is_stale).into());
+        let otherwise =
+            (is_inside && self.is_abandoned(old)).then(|| self.loss(&[&whole], is_stale).into());
         Loss {
             what: format!(
                 "service {} would have {state}, at {}, and not the data in {}",
@@ -429,7 +438,8 @@ fn described(part: &Part) -> String {
     }
 }
 
-/// The losses, and whether any data falls out of use. It also warns of what is not a loss, and records the mounts.
+/// Returns the losses, and whether the deploy abandons any data. Also warns of harmless changes, and records the mounts in
+/// `after`.
 pub(super) fn compare(
     work: &mut Work<'_>,
     stack: &Stack,
@@ -465,8 +475,8 @@ pub(super) fn compare(
         lost.iter()
             .map(|((_, is_stale), all)| sides.loss(all, *is_stale)),
     );
-    let fallen = Vec::from_iter(sides.before.iter().filter(|it| sides.falls_out_of_use(it)));
-    for old in fallen.iter().filter(|it| sides.running().contains(it)) {
+    let abandoned = Vec::from_iter(sides.before.iter().filter(|it| sides.is_abandoned(it)));
+    for old in abandoned.iter().filter(|it| sides.running().contains(it)) {
         if old.part.volume().is_some() && !replacements.iter().any(|it| it.old.part == old.part) {
             let message = format!(
                 "the files no longer mount {}, which keeps its data",
@@ -497,13 +507,13 @@ pub(super) fn compare(
     superseded.dedup();
     superseded.truncate(MAX_SUPERSEDED);
     after.superseded = superseded;
-    // A service that profiles leave out has not left the files, so a later deploy must still compare its mounts.
+    // A service without an active profile is still in the Compose files, so a later deploy must still compare its mounts.
     let is_left_out = |mount: &&RecordedMount| {
         let mut staying = sides.staying.iter();
         staying.any(|it| it.record().as_ref() == Some(mount))
     };
     (after.mounts).extend(work.before.mounts.iter().filter(is_left_out).cloned());
-    let leaves_data = !fallen.is_empty();
+    let leaves_data = !abandoned.is_empty();
     work.warnings.extend(warnings);
     (losses, leaves_data)
 }
