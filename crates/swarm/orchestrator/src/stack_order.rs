@@ -194,15 +194,15 @@ fn stopped_by_move(view: &Store, service: &Service, task: &Task) -> Option<Times
     ordering_stack(service).filter(|_| task.may_run())?;
     let node = task.placed_on().filter(|it| !is_gone(view, it))?;
     let own = view.claims_of(task);
-    let is_follower = own.is_empty() && view.sharing_host(service).is_some();
-    let claims = match is_follower {
+    let is_stateless = own.is_empty() && view.sharing_host(service).is_some();
+    let claims = match is_stateless {
         true => Vec::from_iter(healthy_needs(view, service).flat_map(|it| claims(view, it))),
         false => own,
     };
     let here = claims.into_iter().filter(|it| it.node == *node);
     let since = here.filter_map(|it| stopping_since(it)).min();
     // A successor stays.
-    since.filter(|at| !is_follower || task.meta.created_at < *at)
+    since.filter(|at| !is_stateless || task.meta.created_at < *at)
 }
 
 /// Whether a task that the move stops still runs, and needs the service.

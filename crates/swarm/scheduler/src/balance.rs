@@ -298,11 +298,11 @@ impl<'a> Planner<'a, '_> {
                 BTreeSet::from_iter(own.iter().filter_map(|it| view.sharing_host(it.service)))
             {
                 let stack = OneHost::of(view, stack);
-                let followers = stack
-                    .followers()
+                let stateless = stack
+                    .stateless()
                     .iter()
                     .filter(|it| own.iter().all(|own| own.service.id != it.id));
-                tasks.extend(followers.map(|it| (*it, view.active_on(&it.id, &node.id))));
+                tasks.extend(stateless.map(|it| (*it, view.active_on(&it.id, &node.id))));
             }
             let is_idle = |name: &String| {
                 view.claim(name).is_some_and(|it| it.allows(Intent::Change))

@@ -1,7 +1,7 @@
 //! Stacks that run on one host; see [`model::stack::sharing_host`].
 //!
-//! The services with volumes are *holders*. The first claim of one of their volumes decides the host, and all further
-//! ones are made there. The others are *followers*, which only prefer that host and never take the room that a holder
+//! The services with volumes are *stateful*. The first claim of one of their volumes decides the host, and all further
+//! claims are made there. The *stateless* services only prefer that host, and never take the room that a stateful one
 //! needs. Without claims, the host is the one that has most of the tasks.
 
 use crate::filter::{Demand, NodeWithUsage, takes_tasks};
@@ -23,14 +23,14 @@ const WARM_UP: Duration = Duration::from_secs(300);
 /// The services of a stack that share a host.
 pub struct OneHost<'a> {
     view: &'a Store,
-    holders: Vec<&'a Service>,
-    followers: Vec<&'a Service>,
-    /// The holders' volumes.
+    stateful: Vec<&'a Service>,
+    stateless: Vec<&'a Service>,
+    /// The volumes of the stateful services.
     volumes: BTreeSet<String>,
     /// A claim on the stack's host.
     anchor: Option<Claim>,
     /// The node for the next task: the stack's host, or the one that is to take over from it.
-    target: Option<NodeId>,
+    preferred: Option<NodeId>,
     /// Where the decision in progress has placed tasks.
     placed: BTreeSet<(ServiceId, NodeId)>,
     needs: OnceCell<Needs<'a>>,
@@ -38,16 +38,28 @@ pub struct OneHost<'a> {
 
 /// What the choice of a stack's first host depends on.
 struct Needs<'a> {
-    of_holders: Resources,
+    of_stateful: Resources,
     of_all: Resources,
-    /// The nodes that rule out a holder, whatever their load.
+    /// The nodes that rule out a stateful service, whatever their load.
     unsuited: BTreeSet<&'a NodeId>,
     /// The nodes that have data in one of the volumes.
     with_data: BTreeSet<&'a NodeId>,
 }
 
-/// What speaks against a node, most important first. The least is the best.
-pub(crate) type Rank = [bool; 5];
+/// The reasons to avoid a node for a task of the stack, most important first. The node that sorts first is the best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Penalties {
+    /// The task would take the room that the stateful services need there.
+    crowds_out_stateful: bool,
+    /// The stack has no claim yet, and the node has no data in its volumes.
+    lacks_data: bool,
+    /// The stack has no claim yet, and the node cannot run all stateful services.
+    unfit_for_stateful: bool,
+    /// It is not the stack's preferred node, or the task cannot start there.
+    is_not_preferred: bool,
+    /// No node is preferred yet, and this one cannot run all services.
+    lacks_room_for_all: bool,
+}
 
 pub(crate) fn sum(a: Resources, b: Resources) -> Resources {
     Resources {
@@ -82,34 +94,34 @@ pub(crate) fn cannot_start(view: &Store, service: &ServiceId, version: u64, node
 }
 
 impl<'a> OneHost<'a> {
-    /// It has no services unless the stack runs on one host.
+    /// The result has no services unless the stack runs on one host.
     pub fn of(view: &'a Store, stack: &str) -> OneHost<'a> {
-        let (mut holders, mut followers, mut volumes) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let (mut stateful, mut stateless, mut volumes) = (Vec::new(), Vec::new(), BTreeSet::new());
         for service in view.services_sharing_host(stack) {
             // As for standbys, a volume that is only read counts only with their label.
             let has_label = service.spec.labels.volumes().has_standby;
             let all = view.volumes_of_slot(&service.id, 1);
             let own = Vec::from_iter(all.iter().filter(|it| it.writable || has_label));
             match own.is_empty() {
-                true => followers.push(service),
-                false => holders.push(service),
+                true => stateless.push(service),
+                false => stateful.push(service),
             }
             volumes.extend(own.into_iter().map(|it| it.name.clone()));
         }
         let mut stack = OneHost {
             view,
-            holders,
-            followers,
+            stateful,
+            stateless,
             volumes,
             anchor: None,
-            target: None,
+            preferred: None,
             placed: BTreeSet::new(),
             needs: OnceCell::new(),
         };
         stack.anchor = stack.hosts().first().map(|it| (*it).clone());
         let takes = |id: &&NodeId| view.node(id).is_some_and(|it| takes_tasks(it));
         let with_volumes = stack.nodes_with_volumes().find(takes);
-        stack.target = with_volumes.or_else(|| stack.busiest()).cloned();
+        stack.preferred = with_volumes.or_else(|| stack.busiest()).cloned();
         stack
     }
 
@@ -145,11 +157,11 @@ impl<'a> OneHost<'a> {
         })
     }
 
-    /// The usable node with the most tasks. Of equal ones it takes that with the oldest task, so a new task that had to
-    /// start elsewhere does not draw the others after it.
+    /// The usable node with the most tasks. The oldest task breaks a tie, so that the stack does not move to a node where
+    /// one new task had to start.
     fn busiest(&self) -> Option<&'a NodeId> {
         let (view, mut all) = (self.view, BTreeMap::new());
-        let services = self.holders.iter().chain(&self.followers);
+        let services = self.stateful.iter().chain(&self.stateless);
         for task in services.flat_map(|&it| placed_tasks(view, it)) {
             let node = task.node.as_ref().and_then(|id| view.node(id));
             if let Some(node) = node.filter(|it| takes_tasks(it)) {
@@ -164,7 +176,7 @@ impl<'a> OneHost<'a> {
     fn needs(&self) -> &Needs<'a> {
         self.needs.get_or_init(|| {
             let (view, mut unsuited) = (self.view, BTreeSet::new());
-            for service in self.holders.iter().filter(|it| !it.is_idle()) {
+            for service in self.stateful.iter().filter(|it| !it.is_idle()) {
                 let demand = Demand::of(&service.spec);
                 let is_unsuited = |node: &Node| {
                     !demand.suits(node) || ports::taken(view, &node.id, &demand.ports)
@@ -174,8 +186,8 @@ impl<'a> OneHost<'a> {
             }
             let with_data = self.volumes.iter().flat_map(|it| view.hosts_with_data(it));
             Needs {
-                of_holders: reservations(&self.holders),
-                of_all: reservations(self.holders.iter().chain(&self.followers)),
+                of_stateful: reservations(&self.stateful),
+                of_all: reservations(self.stateful.iter().chain(&self.stateless)),
                 unsuited,
                 with_data: with_data.map(|it| &it.id).collect(),
             }
@@ -183,8 +195,8 @@ impl<'a> OneHost<'a> {
     }
 
     /// The services without volumes.
-    pub fn followers(&self) -> &[&'a Service] {
-        &self.followers
+    pub fn stateless(&self) -> &[&'a Service] {
+        &self.stateless
     }
 
     pub(crate) fn has_volume(&self, name: &str) -> bool {
@@ -198,18 +210,18 @@ impl<'a> OneHost<'a> {
     /// Records the placement of one of the stack's tasks, with a claim that it has there.
     pub(crate) fn note(&mut self, service: &ServiceId, node: &NodeId, claim: Option<Claim>) {
         self.placed.insert((service.clone(), node.clone()));
-        if self.target.is_none() || (self.anchor.is_none() && claim.is_some()) {
-            self.target = Some(node.clone());
+        if self.preferred.is_none() || (self.anchor.is_none() && claim.is_some()) {
+            self.preferred = Some(node.clone());
         }
         self.anchor = self.anchor.take().or(claim);
     }
 
-    /// Whether a follower that reserves `asked` would leave no room for the holders that are to come to `node`.
+    /// Whether a stateless task that reserves `asked` would leave no room for the stateful ones that `node` is yet to get.
     fn crowds_out(&self, node: &Node, reserved: Resources, asked: Resources) -> bool {
         if asked == Resources::default() || self.nodes_with_volumes().all(|it| *it != node.id) {
             return false;
         }
-        let awaited = reservations(self.holders.iter().filter(|it| {
+        let awaited = reservations(self.stateful.iter().filter(|it| {
             self.view.active_on(&it.id, &node.id) == 0
                 && !self.placed.contains(&(it.id.clone(), node.id.clone()))
                 && !it.has_finished(self.view.tasks_of_service(&it.id))
@@ -218,7 +230,8 @@ impl<'a> OneHost<'a> {
         fits(reserved, awaited) && fits(reserved, asked) && !fits(sum(reserved, awaited), asked)
     }
 
-    /// Why a follower must not have `node`, if so. While the stack's host works, a standby is its last choice.
+    /// Why a stateless task must not run on `node`, if so. While the stack's host takes tasks, a standby's node is only
+    /// penalized, not ruled out.
     pub(crate) fn objection(
         &self,
         node: &Node,
@@ -236,22 +249,24 @@ impl<'a> OneHost<'a> {
         })
     }
 
-    /// The rank of a node for a task that reserves `asked`. `is_able` says that the task can start there.
-    pub(crate) fn rank(
+    /// The penalties of a node for a task that reserves `asked`. `is_able` says that the task can start there.
+    pub(crate) fn penalties(
         &self,
         node: &Node,
         (reserved, asked): (Resources, Resources),
         is_able: bool,
-    ) -> Rank {
+    ) -> Penalties {
         let lacks_room = |asked| !store::fits(node, reserved, asked);
-        let first = (self.anchor.is_none() && !self.holders.is_empty()).then(|| self.needs());
-        [
-            self.crowds_out(node, reserved, asked),
-            first.is_some_and(|it| !it.with_data.contains(&node.id)),
-            first.is_some_and(|it| it.unsuited.contains(&node.id) || lacks_room(it.of_holders)),
-            !is_able || self.target.as_ref() != Some(&node.id),
-            self.target.is_none() && lacks_room(self.needs().of_all),
-        ]
+        let first = (self.anchor.is_none() && !self.stateful.is_empty()).then(|| self.needs());
+        Penalties {
+            crowds_out_stateful: self.crowds_out(node, reserved, asked),
+            lacks_data: first.is_some_and(|needs| !needs.with_data.contains(&node.id)),
+            unfit_for_stateful: first.is_some_and(|needs| {
+                needs.unsuited.contains(&node.id) || lacks_room(needs.of_stateful)
+            }),
+            is_not_preferred: !is_able || self.preferred.as_ref() != Some(&node.id),
+            lacks_room_for_all: self.preferred.is_none() && lacks_room(self.needs().of_all),
+        }
     }
 
     /// The stack's host, if that is decided and takes tasks.
@@ -259,13 +274,16 @@ impl<'a> OneHost<'a> {
         let id = match &self.anchor {
             Some(_) if self.receiver().is_some() => return None,
             Some(claim) => &claim.node,
-            None => self.target.as_ref().filter(|_| self.holders.is_empty())?,
+            None => self
+                .preferred
+                .as_ref()
+                .filter(|_| self.stateful.is_empty())?,
         };
         let node = self.view.node(id).map(AsRef::as_ref);
         node.filter(|it| takes_tasks(it))
     }
 
-    /// The followers that run on another node than `host`, and that nothing else is replacing.
+    /// The tasks of stateless services that run on another node than `host`, and that nothing else is replacing.
     pub fn strays(&self, host: &Node) -> Vec<(&'a Service, &'a Task)> {
         let view = self.view;
         let stray = |&service: &&'a Service| {
@@ -286,10 +304,10 @@ impl<'a> OneHost<'a> {
                 && view.claims_of(task).is_empty();
             (is_stray && !is_busy && wanted.next().is_none()).then_some((service, task))
         };
-        self.followers.iter().filter_map(stray).collect()
+        self.stateless.iter().filter_map(stray).collect()
     }
 
-    /// Whether the next task of a follower would be placed on `host`. If this erred, the task would be replaced for ever.
+    /// Whether the next task of a stateless service would be placed on `host`. A wrong `true` would replace the task for ever.
     fn has_place(&self, service: &Service, host: &Node) -> bool {
         let (view, demand) = (self.view, Demand::of(&service.spec));
         let seen = NodeWithUsage {
@@ -307,12 +325,12 @@ impl<'a> OneHost<'a> {
 
     fn sync_volumes(&self) -> usize {
         let is_sync = |it: &&Service| asks_for_sync(&it.spec);
-        self.volumes.len() * usize::from(self.holders.iter().any(is_sync))
+        self.volumes.len() * usize::from(self.stateful.iter().any(is_sync))
     }
 }
 
-/// Whether the task replaces one that `host` may have killed for lack of memory, and has yet to show what it needs.
-fn has_just_fled(view: &Store, task: &Task, host: &Node) -> bool {
+/// Whether the task replaces one that `host` may have killed for lack of memory, and is too new for its usage to be known.
+fn replaces_killed_task(view: &Store, task: &Task, host: &Node) -> bool {
     let slot = view.tasks_in_slot(&task.service, &task.slot_key());
     let there = slot.iter().rfind(|it| it.placed_on() == Some(&host.id));
     there.is_some_and(|it| may_have_lacked_memory(it))
@@ -320,7 +338,7 @@ fn has_just_fled(view: &Store, task: &Task, host: &Node) -> bool {
         && (task.running_at).is_none_or(|at| view.time() < at + WARM_UP)
 }
 
-/// Marks the followers for replacement that run apart from their stacks, and that could run with them.
+/// Marks stateless tasks for replacement if they run away from their stack's host, and would fit on it.
 pub fn gather(view: &Store, dirty: &Dirty) -> Vec<Change> {
     let all = dirty.everything || dirty.cluster || dirty.room || !dirty.nodes.is_empty();
     let is_dirty = |stack: &&str| {
@@ -335,9 +353,9 @@ pub fn gather(view: &Store, dirty: &Dirty) -> Vec<Change> {
         };
         let strays = stack.strays(host).into_iter();
         let movable = strays.filter(|(service, task)| {
-            stack.has_place(service, host) && !has_just_fled(view, task, host)
+            stack.has_place(service, host) && !replaces_killed_task(view, task, host)
         });
-        // All that are to come must fit together, or the last would be replaced for nothing.
+        // All tasks that move to a host must fit there together, or the last would be replaced for nothing.
         let movable = movable.filter(|(service, _)| {
             let (weight, earlier) = (
                 view.weight(&service.id),
@@ -362,11 +380,11 @@ pub fn gather(view: &Store, dirty: &Dirty) -> Vec<Change> {
     changes
 }
 
-/// Why the holders of a stack would not fit on one host after a deploy, if they ask for more than they did. The state
-/// `after` needs no tasks.
+/// Why the stateful services of a stack would not fit on one host after a deploy, if they ask for more than before. The
+/// state `after` needs no tasks.
 pub fn too_large(before: &Store, after: &Store, name: &str) -> Option<String> {
     let (old, new) = (OneHost::of(before, name), OneHost::of(after, name));
-    if new.holders.len() < 2 {
+    if new.stateful.len() < 2 {
         return None;
     }
     let volumes = new.sync_volumes();
@@ -375,14 +393,14 @@ pub fn too_large(before: &Store, after: &Store, name: &str) -> Option<String> {
             "it has {volumes} synchronous volumes, and the limit of a host is {MAX_SYNC_VOLUMES}"
         ));
     }
-    let (asked, had) = (reservations(&new.holders), reservations(&old.holders));
+    let (asked, had) = (reservations(&new.stateful), reservations(&old.stateful));
     if asked.nano_cpus <= had.nano_cpus && asked.memory_bytes <= had.memory_bytes {
         return None;
     }
-    let holders = BTreeSet::from_iter(new.holders.iter().map(|it| &it.id));
+    let stateful = BTreeSet::from_iter(new.stateful.iter().map(|it| &it.id));
     let is_replaced = |old: &&Service| {
         let stays = |it: &Service| it.spec.task == old.spec.task && !it.handover.is_leaving;
-        holders.contains(&old.id) || !after.service(&old.id).is_some_and(|it| stays(it))
+        stateful.contains(&old.id) || !after.service(&old.id).is_some_and(|it| stays(it))
     };
     let mut usage =
         BTreeMap::from_iter(before.nodes().map(|it| (&it.id, before.node_usage(&it.id))));

@@ -2,7 +2,7 @@
 
 use super::Placer;
 use crate::OneHost;
-use crate::one_host::{Rank, cannot_start};
+use crate::one_host::{Penalties, cannot_start};
 use model::task::{Resources, is_host_network};
 use model::volume::claim::LocalVolume;
 use model::{Node, Task, stack};
@@ -48,13 +48,13 @@ impl<'a> Placer<'a> {
         }
     }
 
-    /// The rank of a node for a task of the stack, or why the task must not have it.
-    pub(super) fn rank_in_stack(
+    /// The penalties of a node for a task of the stack, or why the task must not have it.
+    pub(super) fn penalties_in_stack(
         &self,
         stack: &OneHost<'_>,
         task: &Task,
         it: &Candidate<'_>,
-    ) -> Result<Rank, String> {
+    ) -> Result<Penalties, String> {
         let (node, asked) = (it.node, task.spec.reservations());
         if let Some(why) = stack.objection(node, it.reserved, asked) {
             return Err(why);
@@ -64,6 +64,6 @@ impl<'a> Placer<'a> {
             it.overlaps && (task.spec.networks.iter()).any(|it| is_host_network(&it.target));
         let fails =
             it.is_failing && cannot_start(self.view, &task.service, task.spec_version, &node.id);
-        Ok(stack.rank(node, (it.reserved, asked), !(collides || fails)))
+        Ok(stack.penalties(node, (it.reserved, asked), !(collides || fails)))
     }
 }

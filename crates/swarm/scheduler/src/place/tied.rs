@@ -409,10 +409,10 @@ impl<'a> Placer<'a> {
                     is_failing: failing.contains(&no),
                     overlaps: spread.overlapping_on(node) > 0,
                 };
-                self.rank_in_stack(stack, ties.task, &candidate)
+                self.penalties_in_stack(stack, ties.task, &candidate)
             });
             let in_stack = match in_stack.transpose() {
-                Ok(rank) => rank,
+                Ok(penalties) => penalties,
                 Err(why) => {
                     full = Some(why);
                     continue;

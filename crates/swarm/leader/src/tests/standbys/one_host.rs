@@ -161,7 +161,7 @@ fn a_stack_runs_moves_and_fails_over_as_one() {
         (s.hosts(ALL), s.groups()),
         ("c c c c".into(), "data+uploads:cb".into())
     );
-    // The followers are replaced before the lease ends, and need no second task.
+    // The stateless tasks are replaced before the lease ends, and need no second task.
     let before = s.tasks().len();
     s.lose("c", 40);
     assert_eq!(
@@ -252,7 +252,7 @@ fn a_start_first_update_on_a_hosts_port_runs_elsewhere_and_returns() {
 }
 
 #[test]
-fn a_follower_that_lacks_room_runs_elsewhere_and_leaves_the_standby_its_room() {
+fn a_stateless_service_that_lacks_room_runs_elsewhere_and_leaves_the_standby_its_room() {
     let mut s = Swarm::for_stacks();
     s.stack(&[reserving(member("db", "data"), 60)]);
     s.stack(&[reserving(member("web", ""), 60)]);
@@ -274,7 +274,7 @@ fn a_follower_that_lacks_room_runs_elsewhere_and_leaves_the_standby_its_room() {
 }
 
 #[test]
-fn a_follower_that_the_host_rejects_keeps_running_elsewhere() {
+fn a_stateless_service_that_the_host_rejects_keeps_running_elsewhere() {
     let mut s = Swarm::for_stacks();
     let web = changed(&member("web", ""), |it| it.container.image = "rare".into());
     s.stack(&[member("db", "data"), web]);

@@ -58,16 +58,16 @@ impl Share {
                     .iter()
                     .filter_map(|it| view.sharing_host(it.service)),
             );
-            let followers = |stack| {
+            let stateless = |stack| {
                 OneHost::of(view, stack)
-                    .followers()
+                    .stateless()
                     .iter()
                     .filter(|it| !it.is_idle())
                     .map(|it| view.weight(&it.id))
                     .sum::<u64>()
             };
             weight = scheduler::weight_of(view, wanted.mounters.iter().copied())
-                + stacks.into_iter().map(followers).sum::<u64>();
+                + stacks.into_iter().map(stateless).sum::<u64>();
         }
         Share { weight, groups: 1 }
     }
