@@ -216,7 +216,7 @@ groups:
         expr: max without (instance, severity) (starling_problem{kind="volume-failed-over", severity="warning"})
         labels: {severity: warning}
         annotations:
-          summary: "Volume {{ $labels.volume }} has failed over. Its last writes may be only in the retired copy."
+          summary: "Volume {{ $labels.volume }} has failed over. Its last writes may be only in the old copy."
   - name: starling-certificates
     rules:
       # A node that cannot renew may not reach the leader's list either. Certificates are backdated by an hour.

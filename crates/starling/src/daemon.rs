@@ -81,7 +81,8 @@ fn report(result: anyhow::Result<()>) -> i32 {
 fn validate(config: &Config) -> anyhow::Result<()> {
     // Other users cannot enter the exec root, nor start a daemon.
     if nix::unistd::geteuid().is_root() {
-        node::swarm::Hold::check(&config.data_root, config.release).map_err(anyhow::Error::msg)?;
+        node::swarm::VersionHold::check(&config.data_root, config.release)
+            .map_err(anyhow::Error::msg)?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -126,7 +127,8 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     if let Some(warning) = dockerd::warning(&config.data_root) {
         tracing::warn!("{warning}");
     }
-    node::swarm::Hold::check(&config.data_root, config.release).map_err(anyhow::Error::msg)?;
+    node::swarm::VersionHold::check(&config.data_root, config.release)
+        .map_err(anyhow::Error::msg)?;
     engine::check_processes(&config.data_root, &config.exec_root).await?;
     crate::roots::prepare(&config.data_root, &config.exec_root, &config.sockets)?;
     let _lock = DataLock::take(&config.data_root)?;

@@ -30,7 +30,7 @@ pub(crate) struct Host {
     /// See [`NodeDescription::routes`].
     pub(crate) routes: RwLock<Vec<ipnet::IpNet>>,
     pub(crate) disk_space: DiskSpace,
-    pub(crate) hold: node::swarm::Hold,
+    pub(crate) hold: node::swarm::VersionHold,
     pub(crate) routing: Routing,
     pub(crate) local_backups: LocalBackups,
 }
@@ -42,7 +42,7 @@ impl Host {
             id,
             devices: crate::devices::Devices::new(config.defaults.cdi.clone()),
             disk_space: DiskSpace::of(config.data_root.clone()),
-            hold: node::swarm::Hold::open(&config.data_root, config.release),
+            hold: node::swarm::VersionHold::open(&config.data_root, config.release),
             routing: Routing::new(&config.data_root, &config.exec_root),
             local_backups: LocalBackups::open(&config.data_root),
             config: RwLock::new(Arc::new(config)),

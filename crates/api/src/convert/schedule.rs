@@ -70,12 +70,12 @@ pub(super) fn status(service: &Service) -> Option<json::ScheduleStatus> {
 }
 
 /// Reports the last update or rollback of a scheduled job as completed, unless it forced the run in progress or that run
-/// is held. Docker's client would otherwise wait for a run that the update has not started.
+/// waits for a dependency. Docker's client would otherwise wait for a run that the update has not started.
 pub(super) fn update_status(service: &Service) -> Option<UpdateStatus> {
     let job = service.job.filter(|_| service.spec.schedule.is_some())?;
     let is_forced = service.schedule_status.is_running() && job.iteration == service.spec_version;
     let at = Some(timestamp(service.meta.updated_at));
-    (!is_forced && service.hold.is_none()).then(|| UpdateStatus {
+    (!is_forced && service.dependency_wait.is_none()).then(|| UpdateStatus {
         state: UpdateState::Completed.name().into(),
         started_at: at,
         completed_at: at,

@@ -23,7 +23,7 @@ pub(super) fn object(spec: model::ServiceSpec) -> Service {
         meta: Meta::default(),
         spec: Arc::new(spec),
         previous_spec: None,
-        hold: None,
+        dependency_wait: None,
         canary: None,
         handover: Default::default(),
         spec_version: 1,

@@ -19,7 +19,7 @@ const MAX_ANSWER_BYTES: usize = 4096;
 
 /// Route `volume.reinstate`: Gives a retired copy the volume's name and, in a swarm, its claim. A volume of that name on
 /// the same host is retired. One on another host stays as a released copy.
-/// - Query `copy` (`Required<String>`): The name of the retired volume.
+/// - Query `copy` (`Required<String>`): The name of the retired copy.
 /// - Query `backup` (`String`): The full ID of the backup that it was restored from. The later backups are held.
 /// - Query `until` (`String`): The time until which it was the volume. It then continues the backups of that time.
 /// - Query `node` (`String`): The node that has it; required in a swarm.
@@ -85,7 +85,7 @@ pub(crate) async fn reinstate(mut call: Call, name: &str) -> Result<Response<Bod
     }))
 }
 
-/// Reads the name of the retired volume from a node's answer. An unreadable answer is not an error: its status has said
+/// Reads the name of the retired copy from a node's answer. An unreadable answer is not an error: its status has said
 /// that the copy is in place, so the claim must be made in any case.
 async fn retired_by(answer: Body) -> Option<String> {
     let bytes = Limited::new(answer, MAX_ANSWER_BYTES)

@@ -302,7 +302,7 @@ pub(crate) async fn rollback(call: Call, name: &str) -> Result<Response<Body>, A
 pub(crate) async fn promote(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let (after, dry_run) = (call.query.number("after")?, call.query.boolean("dryRun")?);
     let (stack, mut services) = find(&call.api, name).await?;
-    services.retain(|it| it.canary.is_some() && it.hold.is_none());
+    services.retain(|it| it.canary.is_some() && it.dependency_wait.is_none());
     let mut services = Vec::from_iter(services.iter().map(|it| it.spec.name.clone()));
     services.sort();
     let write = write(name, after.unwrap_or(stack.number()), StackAction::Promote);

@@ -263,7 +263,7 @@ impl FakeState {
             spec,
             previous_spec: None,
             schedule_status: Default::default(),
-            hold: None,
+            dependency_wait: None,
             canary: None,
             handover: Default::default(),
             spec_version: self.index,

@@ -47,10 +47,10 @@ pub(crate) struct Container {
     /// The state at the last exit. A slow watcher of `state` may miss it because of the next run.
     pub(crate) ends: watch::Sender<State>,
     /// The number of snapshots that have paused it.
-    pub(crate) holds: watch::Sender<usize>,
+    pub(crate) timed_freezes: watch::Sender<usize>,
     /// The last run that was paused for lack of a lease, and when.
     pub(crate) fencing: watch::Sender<(u64, sandbox::Fencing)>,
-    /// Whether a [`Holder`](crate::streams::Holder) exists.
+    /// Whether a [`ClientGuard`](crate::streams::ClientGuard) exists.
     pub(crate) is_held: watch::Sender<bool>,
     /// Whether a start is in progress.
     pub(crate) is_starting: watch::Sender<bool>,
@@ -103,7 +103,7 @@ impl Container {
             probe_process: watch::Sender::default(),
             oom_watched: AtomicU64::new(0),
             ends: watch::Sender::default(),
-            holds: watch::Sender::default(),
+            timed_freezes: watch::Sender::default(),
             fencing: watch::Sender::default(),
             is_held: watch::Sender::default(),
             is_starting: watch::Sender::default(),

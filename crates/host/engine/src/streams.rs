@@ -13,7 +13,7 @@ mod relay;
 pub use attach::AttachOptions;
 pub(crate) use execs::Execs;
 pub use execs::{ExecConfig, ExecPhase, ExecView};
-pub use held::Holder;
+pub use held::ClientGuard;
 pub use relay::{Piece, Relay};
 pub use sandbox::all_read;
 pub use sandbox::streams::{TerminalSize, Wanted};

@@ -36,7 +36,6 @@ pub mod dns;
 pub mod doctor;
 mod firewall;
 pub mod floating;
-mod holder;
 mod host_routes;
 mod interfaces;
 mod kernel;
@@ -49,13 +48,13 @@ mod queue;
 mod router_rules;
 mod secure;
 mod shards;
+mod socket_keeper;
 
 pub use address::{
     AddressError, DEFAULT_SWARM_PORT, is_local, resolve_advertise, resolve_listen, resolve_remote,
     system_address,
 };
 pub use bag::Bag;
-pub use holder::Holder;
 pub use host_routes::HostRoutes;
 pub use interfaces::{Interface, NetlinkError, interfaces};
 pub use kernel::KernelError;
@@ -68,3 +67,4 @@ pub use plane::{
 pub use router_rules::RouterRules;
 pub use secure::can_encrypt;
 pub use shards::Shards;
+pub use socket_keeper::SocketKeeper;

@@ -30,7 +30,7 @@ mod view;
 mod without_daemon;
 mod work;
 
-use crate::Holder;
+use crate::SocketKeeper;
 use crate::dns::SocketError;
 use crate::kernel::KernelError;
 use crate::local::LocalNetworks;
@@ -68,7 +68,7 @@ pub struct Settings {
     /// Returns the source address of this host's overlay traffic, if it is known yet.
     pub tunnel: Arc<dyn Fn() -> Option<IpAddr> + Send + Sync>,
     /// Holds sockets across daemon restarts, if set.
-    pub holder: Option<Arc<dyn Holder>>,
+    pub keeper: Option<Arc<dyn SocketKeeper>>,
 }
 
 /// A request to attach a task's container to networks.

@@ -53,8 +53,8 @@ pub use cgroup::{
     OomWatch, change_limits, cpu_bandwidth, leave_root_cgroup, meter, slice_path, totals,
 };
 pub use client::{
-    ClientError, ConnectError, ExecError, ExecHandle, Hold, StartError, Started, Supervisor,
-    SupervisorConfig, unsupported_containers,
+    ClientError, ConnectError, ExecError, ExecHandle, StartError, Started, Supervisor,
+    SupervisorConfig, TimedFreeze, unsupported_containers,
 };
 pub use container::apparmor::Confinement;
 pub use container::filesystems::{MASKED_PATHS, READONLY_PATHS};
@@ -67,7 +67,7 @@ pub use orphans::{OrphanError, kill_orphans};
 pub use remap::{IdRange, Remap};
 pub use seccomp::profile_text;
 pub use spec::{ContainerSpec, ExecSpec};
-pub use state::{ContainerState, Event, ExecResult, Exit, HoldEnd, Status};
+pub use state::{ContainerState, Event, ExecResult, Exit, FreezeEnd, Status};
 pub use stopping::{ABSENCE_LIMIT, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, StopRule};
 pub use storage::overlay_obstacle;
 pub use supervisor::supervisor_main;

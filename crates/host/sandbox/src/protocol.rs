@@ -13,7 +13,7 @@ use thiserror::Error;
 use crate::identity::FileIdentity;
 use crate::lease::{Fencing, VolumeLease};
 use crate::spec::{ContainerSpec, ExecSpec};
-use crate::state::{ContainerState, ExecResult, Exit, HoldEnd};
+use crate::state::{ContainerState, ExecResult, Exit, FreezeEnd};
 use crate::streams::{Process, Session, SessionState, TerminalSize, Wanted};
 
 /// The oldest supported protocol version, which dates from 0.4.0.
@@ -192,7 +192,7 @@ pub(crate) enum ServerFrame {
 pub(crate) enum Reply {
     Done,
     NotYet,
-    HoldEnded(HoldEnd),
+    HoldEnded(FreezeEnd),
     Started {
         pid: i32,
         start_time: u64,

@@ -75,9 +75,9 @@ pub struct ExecResult {
     pub truncated: bool,
 }
 
-/// Why the containers of a [`Hold`](crate::Hold) were thawed.
+/// Why the containers of a [`TimedFreeze`](crate::TimedFreeze) were thawed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HoldEnd {
+pub enum FreezeEnd {
     /// The client asked for it.
     Released,
     /// The time was up.

@@ -16,7 +16,7 @@ impl UpdateStatus {
     }
 
     /// Whether the update waits for a dependency.
-    pub fn is_held(&self) -> bool {
+    pub fn awaits_dependency(&self) -> bool {
         matches!(
             self.waits_for(),
             Some(Reason::Dependency | Reason::DependencyPromotion)

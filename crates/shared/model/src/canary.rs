@@ -80,7 +80,7 @@ impl Service {
         self.canary.as_ref()?;
         Some(match self.update_status.as_ref().map(|s| s.state) {
             Some(UpdateState::AwaitingPromotion) => CanaryState::Healthy,
-            Some(UpdateState::Paused) if self.hold.is_none() => CanaryState::Failed,
+            Some(UpdateState::Paused) if self.dependency_wait.is_none() => CanaryState::Failed,
             _ => CanaryState::Starting,
         })
     }

@@ -104,7 +104,7 @@ pub enum Change {
         /// The progress.
         status: Option<UpdateStatus>,
     },
-    /// Releases a held service whose dependencies are met, and clears its update status.
+    /// Releases a waiting service whose dependencies are met, and clears its update status.
     ReleaseService {
         /// Which service.
         id: ServiceId,

@@ -1,7 +1,7 @@
 //! Dependencies between services. A service waits before its first start and before an update, but never to replace a
 //! task.
 //!
-//! A held service keeps running its previous spec. Tasks, ports and names follow `Service::serving_spec`.
+//! A waiting service keeps running its previous spec. Tasks, ports and names follow `Service::serving_spec`.
 
 use crate::service::{RevisionCause, Service, ServiceSpec};
 use std::sync::Arc;
@@ -40,29 +40,35 @@ impl Condition {
     }
 }
 
-/// Marks a held service: no task is created from its spec until its dependencies are met.
+/// Marks a waiting service: no task is created from its spec until its dependencies are met.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Hold {
+pub struct DependencyWait {
     /// The spec and spec version from which tasks are created meanwhile. A replica that is lost during a migration must
     /// not come back as the version that needs the migration. Absent before the first start, and for jobs.
     pub meanwhile: Option<(Arc<ServiceSpec>, u64)>,
 }
 
-impl Hold {
-    /// The hold of a new service, if it needs one.
-    pub fn at_first(spec: &ServiceSpec) -> Option<Hold> {
-        (!spec.depends_on.is_empty()).then(Hold::default)
+impl DependencyWait {
+    /// The wait of a new service, if it needs one.
+    pub fn at_first(spec: &ServiceSpec) -> Option<DependencyWait> {
+        (!spec.depends_on.is_empty()).then(DependencyWait::default)
     }
 
-    /// The hold of the service `old` after an update to `spec`, if it needs one.
-    pub fn after(old: &Service, spec: &ServiceSpec, cause: RevisionCause) -> Option<Hold> {
+    /// The wait of the service `old` after an update to `spec`, if it needs one.
+    pub fn after(
+        old: &Service,
+        spec: &ServiceSpec,
+        cause: RevisionCause,
+    ) -> Option<DependencyWait> {
         let in_force = old.in_force().filter(|_| !spec.mode.is_job());
         let Some((running, _)) = in_force else {
-            return Hold::at_first(spec);
+            return DependencyWait::at_first(spec);
         };
         let waits = cause == RevisionCause::Update;
-        (waits && spec.replaces_tasks_of(running) && !spec.depends_on.is_empty()).then(|| Hold {
-            meanwhile: old.stable().map(|(spec, version)| (spec.clone(), version)),
+        (waits && spec.replaces_tasks_of(running) && !spec.depends_on.is_empty()).then(|| {
+            DependencyWait {
+                meanwhile: old.stable().map(|(spec, version)| (spec.clone(), version)),
+            }
         })
     }
 }
@@ -70,9 +76,9 @@ impl Hold {
 impl Service {
     /// The spec and spec version from which new tasks are created; `None` while no task may be created.
     pub fn in_force(&self) -> Option<(&Arc<ServiceSpec>, u64)> {
-        match &self.hold {
+        match &self.dependency_wait {
             None => Some((&self.spec, self.spec_version)),
-            Some(hold) => hold.meanwhile.as_ref().map(|(spec, at)| (spec, *at)),
+            Some(wait) => wait.meanwhile.as_ref().map(|(spec, at)| (spec, *at)),
         }
     }
 
@@ -81,10 +87,10 @@ impl Service {
         self.stable().map_or(&self.spec, |(spec, _)| spec)
     }
 
-    /// The specs whose secrets, networks and images must be kept: the current one, and the one that runs during a hold or
+    /// The specs whose secrets, networks and images must be kept: the current one, and the one that runs during a wait or
     /// beside canaries.
     pub fn specs_in_use(&self) -> impl Iterator<Item = &Arc<ServiceSpec>> {
-        let waits = self.hold.is_some() || self.canary.is_some();
+        let waits = self.dependency_wait.is_some() || self.canary.is_some();
         let stable = self.stable().filter(|_| waits);
         std::iter::once(&self.spec).chain(stable.map(|(spec, _)| spec))
     }

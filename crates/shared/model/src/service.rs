@@ -10,7 +10,7 @@ pub(crate) use spec::validate_additions;
 pub use spec::{HostWait, STOP_DELAY_LABEL, ServiceSpec};
 
 use crate::canary::Canary;
-use crate::dependency::Hold;
+use crate::dependency::DependencyWait;
 use crate::handover::Handover;
 use crate::network::{Endpoint, Port, PublishMode};
 use crate::schedule::ScheduleStatus;
@@ -51,7 +51,7 @@ pub struct Service {
     /// The allocated ports and addresses. Written by the allocator, which follows the spec.
     pub endpoint: Endpoint,
     /// Set while it waits for its dependencies. Set by the store with the spec, and cleared by the orchestrator.
-    pub hold: Option<Hold>,
+    pub dependency_wait: Option<DependencyWait>,
     /// Set from an update with canaries until its promotion or rollback. Written by the store.
     pub canary: Option<Canary>,
     /// The default unless its stack replaces it, or moves a route from or to it. Written by the leader and the store.

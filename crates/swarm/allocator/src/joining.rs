@@ -68,7 +68,7 @@ impl<'a> Allocation<'a> {
             });
             let is_taken = |address: IpAddr| {
                 address == subnet.gateway
-                    || self.view.holder_of(&network.id, address).is_some()
+                    || self.view.address_owner(&network.id, address).is_some()
                     || self.addresses.contains(&(network.id.clone(), address))
             };
             let free = match self.full.contains(&key) {

@@ -5,7 +5,7 @@ use crate::joining::{Allocation, Memory};
 use ipnet::IpNet;
 use model::Network;
 use std::net::IpAddr;
-use store::{Holder, Store};
+use store::{AddressOwner, Store};
 
 /// One address from each subnet for `container`: the one the user has `chosen`, its current one, or a free one.
 ///
@@ -26,9 +26,10 @@ pub fn standalone_container_addresses(
                 "no subnet of network {name} can allocate the address {address}"
             ));
         };
-        let holder = view.holder_of(&network.id, *address);
-        let is_free = holder
-            .is_none_or(|h| matches!(h, Holder::StandaloneContainer(_, id) if id == container));
+        let owner = view.address_owner(&network.id, *address);
+        let is_free = owner.is_none_or(
+            |h| matches!(h, AddressOwner::StandaloneContainer(_, id) if id == container),
+        );
         if !is_free || *address == subnet.gateway {
             return Err(format!(
                 "Address already in use: {address} on network {name}"

@@ -20,7 +20,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
-use store::{Changed, Event, Holder, Store};
+use store::{AddressOwner, Changed, Event, Store};
 
 impl Leader {
     /// Sends a node all of its facts. They precede its assignments, because a task needs its networks, and
@@ -246,8 +246,10 @@ impl FactSource<'_> {
         let network = view.network(id).map(|it| itself(view, it));
         let services = view.services().filter_map(|s| service(self, s, id));
         let members = view.taken_on(id).filter_map(|(_, holder)| match holder {
-            Holder::Task(task) => view.task(task),
-            Holder::Service(_) | Holder::Node(_) | Holder::StandaloneContainer(..) => None,
+            AddressOwner::Task(task) => view.task(task),
+            AddressOwner::Service(_)
+            | AddressOwner::Node(_)
+            | AddressOwner::StandaloneContainer(..) => None,
         });
         // A dual-stack task appears twice.
         let members: BTreeSet<&TaskId> = members.map(|task| &task.id).collect();

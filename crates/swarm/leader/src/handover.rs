@@ -127,7 +127,7 @@ pub(crate) fn advance<'a>(
 /// The leaving services of a stack in `state` that cannot run beside one that starts now. `view` has the tasks.
 pub(crate) fn in_the_way(state: &Store, view: &Store, name: &str) -> Vec<ServiceId> {
     let blocks = |old: &Service, next: &Service| {
-        let starts = next.hold.is_none() && !next.is_idle() && !next.spec.mode.is_job();
+        let starts = next.dependency_wait.is_none() && !next.is_idle() && !next.spec.mode.is_job();
         let has_run_beside = |task: &Arc<Task>| {
             let then = ServiceSpec {
                 task: Arc::clone(&task.spec),

@@ -17,7 +17,7 @@ use model::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use store::{Holder, Store};
+use store::{AddressOwner, Store};
 
 /// The characters of a service's ID that tell it from an older service of the same name.
 const NAME_SUFFIX: usize = 8;
@@ -372,9 +372,11 @@ fn make_room(view: &Store, task: &Task, now: Timestamp) -> Option<Vec<Change>> {
     let mut changes = Vec::new();
     for attachment in &task.attachments {
         for address in &attachment.addresses {
-            match view.holder_of(&attachment.network, address.addr()) {
+            match view.address_owner(&attachment.network, address.addr()) {
                 None => {}
-                Some(Holder::Task(id)) => changes.extend(end(view.task(id).filter(is_older)?, now)),
+                Some(AddressOwner::Task(id)) => {
+                    changes.extend(end(view.task(id).filter(is_older)?, now))
+                }
                 Some(_) => return None,
             }
         }

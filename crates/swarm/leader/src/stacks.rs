@@ -127,8 +127,8 @@ impl Stacks {
         if let Some(stack) = name.and_then(|name| view.stack(name)) {
             // A service that is in the way goes before the tasks of its successor get a node.
             let is_released = matches!(event, Event::Service(it)
-                if it.old.as_ref().is_some_and(|it| it.hold.is_some())
-                    && it.new.as_ref().is_some_and(|it| it.hold.is_none()));
+                if it.old.as_ref().is_some_and(|it| it.dependency_wait.is_some())
+                    && it.new.as_ref().is_some_and(|it| it.dependency_wait.is_none()));
             match is_released && view.handing_over(&stack.name).next().is_some() {
                 true => self.at(now, view, stack),
                 false => self.soon(now, view, stack),
@@ -258,7 +258,9 @@ fn verdict(
             Readiness::Failed(why) => return failed(service, why),
         }
     }
-    let late = late.into_iter().min_by_key(|it| it.hold.is_some());
+    let late = late
+        .into_iter()
+        .min_by_key(|it| it.dependency_wait.is_some());
     blocked.unwrap_or_else(|| match late {
         Some(service) if deadline.is_some_and(|at| at <= now) => {
             failed(service, why_late(view, service))

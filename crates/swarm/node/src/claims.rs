@@ -113,9 +113,7 @@ impl Claims {
             Claims::Known { claimed, .. } if claimed.names.contains(&volume.name) => {
                 Some("it is claimed by the swarm")
             }
-            _ if matches!(copy, Ok(Some(copy)) if copy.is_retired()) => {
-                Some("it is a retired copy")
-            }
+            _ if matches!(copy, Ok(Some(copy)) if copy.is_retired()) => Some("it is an old copy"),
             Claims::Unknown if !is_anonymous || !matches!(copy, Ok(None)) => {
                 Some("it may be claimed, and no manager answers")
             }

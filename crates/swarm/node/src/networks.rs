@@ -13,7 +13,7 @@ pub(crate) use facts_view::FactsView;
 use super::events;
 use super::facts::{self, KnownFacts, Saved};
 use super::host::Host;
-use super::sockets::SocketHolder;
+use super::sockets::SupervisorKeeper;
 use agent::{ExecError, ProgressFn};
 use anyhow::Context;
 use backend::events::EventHub;
@@ -115,7 +115,7 @@ impl Networks {
                 let managers = managers.to_owned();
                 Arc::new(move || data_path.or_else(|| own_address(&managers)))
             },
-            holder: Some(Arc::new(SocketHolder(engine.clone()))),
+            keeper: Some(Arc::new(SupervisorKeeper(engine.clone()))),
         };
         let plane = DataPlane::open(settings).await;
         let plane = plane.context("cannot set up this host's networks")?;

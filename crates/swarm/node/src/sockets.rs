@@ -1,15 +1,15 @@
-//! The supervisor as the holder of sockets that outlive this daemon.
+//! The supervisor as the keeper of sockets that outlive this daemon.
 
 use engine::Engine;
 use futures_util::future::{BoxFuture, FutureExt as _};
-use network::Holder;
+use network::SocketKeeper;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 
 /// Passes each call to the current supervisor.
-pub(super) struct SocketHolder(pub(super) Engine);
+pub(super) struct SupervisorKeeper(pub(super) Engine);
 
-impl Holder for SocketHolder {
+impl SocketKeeper for SupervisorKeeper {
     fn keep<'a>(&'a self, name: &'a str, socket: BorrowedFd<'a>) -> BoxFuture<'a, io::Result<()>> {
         let supervisor = self.0.supervisor();
         async move {

@@ -1,4 +1,4 @@
-//! Decides whether a held service may proceed. Its update status names the unmet dependency, and is `updating` while
+//! Decides whether a waiting service may proceed. Its update status names the unmet dependency, and is `updating` while
 //! that makes progress or `paused` if an operator must act. Either way, the service proceeds once it is met.
 
 use crate::plan::{Member, PlacementState, ServicePlan};
@@ -32,7 +32,7 @@ pub(crate) fn admit<'a>(
     decision: &mut Decision,
     verdicts: &mut Verdicts,
 ) -> Option<Cow<'a, Service>> {
-    let Some(hold) = &service.hold else {
+    let Some(wait) = &service.dependency_wait else {
         return Some(Cow::Borrowed(service));
     };
     let (id, if_spec_version) = (service.id.clone(), service.spec_version);
@@ -42,7 +42,7 @@ pub(crate) fn admit<'a>(
             if_spec_version,
         });
         return Some(Cow::Owned(Service {
-            hold: None,
+            dependency_wait: None,
             update_status: None,
             ..service.clone()
         }));
@@ -59,7 +59,7 @@ pub(crate) fn admit<'a>(
     // The updater sees a paused update, so it neither replaces tasks nor writes the status.
     status.state = UpdateState::Paused;
     seen.update_status = Some(status);
-    match &hold.meanwhile {
+    match &wait.meanwhile {
         Some((spec, version)) => {
             let mut meanwhile = service.spec.back_to(spec).with_routes_of(spec);
             // The volume's new writer waits for the earlier task to end, and may be the dependency.
@@ -92,13 +92,14 @@ fn waiting(
     });
     // Requests that create a cycle are refused, but a rollback or two concurrent requests can still create one. Its
     // members would copy each other's status forever.
-    let (on, why) = match cycle_through(view, &service.spec, |other| other.hold.is_some()) {
-        Some(on) => (
-            on,
-            Unmet::Stuck("they wait for each other; update one with --depends-on ''".into()),
-        ),
-        None => unmet.min_by_key(|(_, why)| matches!(why, Unmet::NotYet))?,
-    };
+    let (on, why) =
+        match cycle_through(view, &service.spec, |other| other.dependency_wait.is_some()) {
+            Some(on) => (
+                on,
+                Unmet::Stuck("they wait for each other; update one with --depends-on ''".into()),
+            ),
+            None => unmet.min_by_key(|(_, why)| matches!(why, Unmet::NotYet))?,
+        };
     let waits = format!("waits for {} to be {}", on.service, on.condition.name());
     let reason = match why {
         Unmet::Promotion => Reason::DependencyPromotion,
@@ -179,7 +180,7 @@ fn check(now: Timestamp, view: &Store, on: &Dependency, is_scheduled: bool) -> R
     if state == Some(UpdateState::AwaitingPromotion) || is_behind {
         return Err(Unmet::Promotion);
     }
-    match (&other.hold, paused) {
+    match (&other.dependency_wait, paused) {
         (Some(_), true) => return stuck("it waits for a service that has failed or is missing"),
         (Some(_), false) => return Err(Unmet::NotYet),
         (None, _) if other.spec.stopped.is_some() => return stuck("it is stopped"),

@@ -36,17 +36,17 @@ pub fn services(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
         services.extend(waiting.map(|t| t.service.clone()));
     }
     services.extend(crate::stack_order::concerned(view, &services));
-    // Add held services that wait for one of these, or for a service with dependencies of its own: further down the
+    // Add the services that wait for one of these, or for a service with dependencies of its own: further down the
     // chain, a job may have ended or a cycle may have appeared or disappeared.
-    let concerned = view.held_services().filter(|held| {
-        held.spec.depends_on.iter().any(|on| {
+    let concerned = view.waiting_services().filter(|waiting| {
+        waiting.spec.depends_on.iter().any(|on| {
             let other = view.service_by_name(&on.service);
             other.is_none_or(|other| {
                 services.contains(&other.id) || !other.spec.depends_on.is_empty()
             })
         })
     });
-    let concerned: Vec<ServiceId> = concerned.map(|held| held.id.clone()).collect();
+    let concerned: Vec<ServiceId> = concerned.map(|waiting| waiting.id.clone()).collect();
     services.extend(concerned);
     services
 }

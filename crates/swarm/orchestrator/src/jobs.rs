@@ -51,7 +51,7 @@ fn run(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
             }
         }
     }
-    if !stopped && plan.service.hold.is_none() && !plan.service.is_skipped() {
+    if !stopped && plan.service.dependency_wait.is_none() && !plan.service.is_skipped() {
         start(ctx, plan);
     }
 }

@@ -62,13 +62,15 @@ pub fn readiness(now: Timestamp, view: &Store, service: &Service, since: Timesta
         match status.state {
             _ if status.is_behind_promotion() => return Readiness::Promotion,
             UpdateState::AwaitingPromotion => return Readiness::Promotion,
-            UpdateState::Paused if service.hold.is_some() => return Readiness::Blocked(says),
+            UpdateState::Paused if service.dependency_wait.is_some() => {
+                return Readiness::Blocked(says);
+            }
             UpdateState::Paused | UpdateState::RollbackPaused => return Readiness::Failed(says),
             UpdateState::Updating | UpdateState::RollbackStarted => return Readiness::NotYet(None),
             UpdateState::Completed | UpdateState::RollbackCompleted => {}
         }
     }
-    if service.hold.is_some() || service.canary.is_some() {
+    if service.dependency_wait.is_some() || service.canary.is_some() {
         return Readiness::NotYet(None);
     }
     // The plan is only used to read the slots; its decision is discarded.

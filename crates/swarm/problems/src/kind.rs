@@ -225,7 +225,7 @@ kinds! {
     HostFailedOver "host-failed-over" "volumes" "Volumes have just failed over from a host"
         "a quarter of an hour has passed";
     VolumeFailedOver "volume-failed-over" "volumes" "A volume has failed over, and its last writes are only in the old copy"
-        "the retired copy is removed";
+        "the old copy is removed";
     VolumeUnprotected "volume-unprotected" "volumes" "A claimed volume has no standby, and is not being backed up"
         "the volume has a standby, a backup or a schedule";
     VolumesUnused "volumes-unused" "volumes" "A host that is down or removed has claimed volumes that no service mounts"

@@ -138,7 +138,7 @@ fn of_task<'a>(view: &Store, service: &'a Service, task: &'a Task) -> Unit<'a> {
 fn is_at_rest(view: &Store, service: &Service) -> bool {
     let update = service.update_status.as_ref().map(|it| it.state);
     !update.is_some_and(|it| it.is_under_way() || it.is_paused())
-        && service.hold.is_none()
+        && service.dependency_wait.is_none()
         && service.canary.is_none()
         && service.held_back().is_none()
         && !view.is_frozen(&service.id)

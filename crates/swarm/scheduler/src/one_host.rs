@@ -289,7 +289,7 @@ impl<'a> OneHost<'a> {
         let stray = |&service: &&'a Service| {
             let update = service.update_status.as_ref().map(|it| it.state);
             let is_busy = update.is_some_and(|it| it.is_under_way() || it.is_paused())
-                || service.hold.is_some()
+                || service.dependency_wait.is_some()
                 || service.canary.is_some()
                 || service.held_back().is_some()
                 || view.is_frozen(&service.id);

@@ -74,9 +74,9 @@ fn rebalance_one<'a>(
         return;
     }
     let labels = LabelKey::spread_keys(service.spec.task.placement.as_ref());
-    // A service that is held, has canaries or a paused update would be placed by a template that its tasks do not have.
+    // A service that waits for a dependency, has canaries or a paused update would be placed by a template that its tasks do not have.
     let is_paused = (service.update_status.as_ref()).is_some_and(|it| it.state.is_paused());
-    let waits = service.hold.is_some() || service.canary.is_some() || is_paused;
+    let waits = service.dependency_wait.is_some() || service.canary.is_some() || is_paused;
     let movable =
         matches!(service.spec.mode, Mode::Replicated { .. }) && !waits && !has_local_data(service);
     if !movable || is_even(view, service, &labels) {

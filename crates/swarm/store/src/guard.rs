@@ -1,6 +1,6 @@
 //! The conditions under which changes are refused: small predicates, used by `apply`.
 
-use crate::indexes::{Holder, secrets_and_configs_of};
+use crate::indexes::{AddressOwner, secrets_and_configs_of};
 use crate::tables::Tables;
 use crate::usage::{covers, fits};
 use model::cluster::{LabelledToken, MAX_LABELLED_TOKENS};
@@ -125,19 +125,19 @@ impl Tables {
         let mut specs = self.services.values().flat_map(|it| it.specs_in_use());
         let is_routed = is_ingress && specs.any(|spec| spec.is_routed());
         let mut taken = self.indexes.taken_on(id);
-        let ends = |holder: &Holder| match holder {
-            Holder::Node(_) => true,
+        let ends = |owner: &AddressOwner| match owner {
+            AddressOwner::Node(_) => true,
             // A down node cannot report that its containers have exited.
-            Holder::StandaloneContainer(node, _) => self
+            AddressOwner::StandaloneContainer(node, _) => self
                 .nodes
                 .get(node)
                 .is_none_or(|node| node.status.state == NodeState::Down),
-            Holder::Service(_) => false,
+            AddressOwner::Service(_) => false,
             // The task may take a while to stop. Its host keeps the network until then.
-            Holder::Task(task) => !self.is_meant_to_run(task),
+            AddressOwner::Task(task) => !self.is_meant_to_run(task),
         };
         ensure(
-            !wanted && !is_routed && taken.all(|(_, holder)| ends(holder)),
+            !wanted && !is_routed && taken.all(|(_, owner)| ends(owner)),
             "a network that is in use cannot be removed",
         )
     }
@@ -148,11 +148,11 @@ impl Tables {
         task.is_some_and(|task| task.is_wanted() && self.services.contains_key(&task.service))
     }
 
-    /// Checks that the addresses belong to their networks and have no other holder.
+    /// Checks that the addresses belong to their networks and have no other owner.
     pub(crate) fn addresses_are_free(
         &self,
         attachments: &[Attachment],
-        holder: &Holder,
+        owner: &AddressOwner,
     ) -> Result<(), Refusal> {
         for attachment in attachments {
             let network = self.known_network(&attachment.network)?;
@@ -168,7 +168,7 @@ impl Tables {
                 let taken = (attachment.network.clone(), address);
                 let other = self.indexes.taken.get(&taken);
                 ensure(
-                    other.is_none_or(|other| other == holder),
+                    other.is_none_or(|other| other == owner),
                     "an address is already in use on the network",
                 )?;
             }
@@ -187,8 +187,8 @@ impl Tables {
                 network: network.id.clone(),
                 addresses: host.addresses.clone(),
             };
-            let holder = Holder::Node(host.node.clone());
-            self.addresses_are_free(&[attachment], &holder)
+            let owner = AddressOwner::Node(host.node.clone());
+            self.addresses_are_free(&[attachment], &owner)
         })
     }
 
@@ -213,11 +213,11 @@ impl Tables {
             network: network.id.clone(),
             addresses: standalone_container.addresses.clone(),
         };
-        let holder = Holder::StandaloneContainer(
+        let owner = AddressOwner::StandaloneContainer(
             standalone_container.node.clone(),
             standalone_container.container.clone(),
         );
-        self.addresses_are_free(&[attachment], &holder)
+        self.addresses_are_free(&[attachment], &owner)
     }
 
     /// Checks that no other service has these ingress ports.

@@ -20,15 +20,15 @@ pub(crate) struct Indexes {
     /// Global services and global jobs.
     pub(crate) global: BTreeSet<ServiceId>,
     /// Services that wait for their dependencies.
-    pub(crate) held: BTreeSet<ServiceId>,
+    pub(crate) waiting: BTreeSet<ServiceId>,
     /// The services that [share a host](model::stack::sharing_host), by their stack.
     pub(crate) sharing_host: BTreeMap<String, BTreeSet<ServiceId>>,
     /// Secrets and configs by lower-case name.
     pub(crate) secret_or_config_names: BTreeMap<(SecretOrConfigKind, String), SecretOrConfigId>,
     /// Networks by name.
     pub(crate) network_names: BTreeMap<String, NetworkId>,
-    /// The holder of each address on each network.
-    pub(crate) taken: BTreeMap<(NetworkId, IpAddr), Holder>,
+    /// The owner of each address on each network.
+    pub(crate) taken: BTreeMap<(NetworkId, IpAddr), AddressOwner>,
     /// Ingress ports, with their service.
     pub(crate) ports: BTreeMap<(Protocol, u16), ServiceId>,
     /// The services with routes, and those that publish the routers' ports.
@@ -55,9 +55,9 @@ pub(crate) struct Indexes {
     pub(crate) pending: BTreeMap<(ServiceId, u64), Group>,
 }
 
-/// The holder of an address.
+/// The owner of an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Holder {
+pub enum AddressOwner {
     /// A service, as its virtual address.
     Service(ServiceId),
     /// A task that may run.
@@ -95,21 +95,21 @@ fn addresses(attachments: &[Attachment]) -> impl Iterator<Item = (NetworkId, IpA
 }
 
 /// The addresses that are stored in the network object itself.
-fn own_addresses(network: &Network) -> impl Iterator<Item = (NetworkId, IpAddr, Holder)> {
+fn own_addresses(network: &Network) -> impl Iterator<Item = (NetworkId, IpAddr, AddressOwner)> {
     let hosts = network.hosts.iter();
-    let hosts = hosts.map(|host| (&host.addresses, Holder::Node(host.node.clone())));
+    let hosts = hosts.map(|host| (&host.addresses, AddressOwner::Node(host.node.clone())));
     let standalone_containers = network.standalone_containers.iter();
     let standalone_containers = standalone_containers.map(|(id, g)| {
         (
             &g.addresses,
-            Holder::StandaloneContainer(g.node.clone(), id.clone()),
+            AddressOwner::StandaloneContainer(g.node.clone(), id.clone()),
         )
     });
     hosts
         .chain(standalone_containers)
-        .flat_map(move |(addresses, holder)| {
+        .flat_map(move |(addresses, owner)| {
             let addresses = addresses.iter();
-            addresses.map(move |address| (network.id.clone(), address.addr(), holder.clone()))
+            addresses.map(move |address| (network.id.clone(), address.addr(), owner.clone()))
         })
 }
 
@@ -142,8 +142,8 @@ impl Indexes {
         if let Some(new) = new {
             let name = new.spec.name.clone();
             self.network_names.insert(name, new.id.clone());
-            for (network, address, holder) in own_addresses(new) {
-                self.taken.insert((network, address), holder);
+            for (network, address, owner) in own_addresses(new) {
+                self.taken.insert((network, address), owner);
             }
         }
     }
@@ -151,18 +151,18 @@ impl Indexes {
     pub(crate) fn taken_on<'a>(
         &'a self,
         network: &NetworkId,
-    ) -> impl Iterator<Item = (IpAddr, &'a Holder)> + use<'a> {
+    ) -> impl Iterator<Item = (IpAddr, &'a AddressOwner)> + use<'a> {
         let network = network.clone();
         // The lowest address of all.
         let first = (network.clone(), IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let from = self.taken.range(first..);
         let of_network = from.take_while(move |((id, _), _)| *id == network);
-        of_network.map(|((_, address), holder)| (*address, holder))
+        of_network.map(|((_, address), owner)| (*address, owner))
     }
 
-    fn take_addresses(&mut self, attachments: &[Attachment], holder: &Holder) {
+    fn take_addresses(&mut self, attachments: &[Attachment], owner: &AddressOwner) {
         for (network, address) in addresses(attachments) {
-            self.taken.insert((network, address), holder.clone());
+            self.taken.insert((network, address), owner.clone());
         }
     }
 
@@ -182,7 +182,7 @@ impl Indexes {
                 self.ports.remove(&port);
             }
             self.global.remove(&old.id);
-            self.held.remove(&old.id);
+            self.waiting.remove(&old.id);
             if let Some(stack) = model::stack::sharing_host(&old.spec)
                 && let Some(members) = self.sharing_host.get_mut(stack)
                 && members.remove(&old.id)
@@ -203,13 +203,13 @@ impl Indexes {
         if let Some(new) = new {
             self.names
                 .insert(new.spec.name.to_ascii_lowercase(), new.id.clone());
-            let holder = Holder::Service(new.id.clone());
-            self.take_addresses(&new.endpoint.addresses, &holder);
+            let owner = AddressOwner::Service(new.id.clone());
+            self.take_addresses(&new.endpoint.addresses, &owner);
             for port in published(&new.endpoint) {
                 self.ports.insert(port, new.id.clone());
             }
-            if new.hold.is_some() {
-                self.held.insert(new.id.clone());
+            if new.dependency_wait.is_some() {
+                self.waiting.insert(new.id.clone());
             }
             if let Some(stack) = model::stack::sharing_host(&new.spec) {
                 let members = self.sharing_host.entry(stack.into()).or_default();
@@ -258,8 +258,8 @@ impl Indexes {
             self.enter_node(new);
             self.enter_queues(new);
             if new.may_run() {
-                let holder = Holder::Task(new.id.clone());
-                self.take_addresses(&new.attachments, &holder);
+                let owner = AddressOwner::Task(new.id.clone());
+                self.take_addresses(&new.attachments, &owner);
             }
         }
         self.users_changed(old, new);

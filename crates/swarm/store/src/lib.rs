@@ -50,7 +50,7 @@ pub use failures::MAX_FAILURES_PER_NODE;
 pub use find::FindError;
 pub use former_writers::have_overlapped;
 pub use guard::MAX_WANTED_PER_SLOT;
-pub use indexes::Holder;
+pub use indexes::AddressOwner;
 pub use local_volumes::{MAX_EMPTY_SLOTS, templated_volumes};
 pub use model::snapshot::{AppliedRequest, NodeFailures, RemovedNode, Snapshot};
 pub use object::{Changed, Kind, Object};

@@ -13,7 +13,7 @@ fn allows_copy(service: &Service, task: &Task) -> bool {
         state,
         Some(UpdateState::Paused | UpdateState::RollbackPaused)
     ) && service.canary.is_none()
-        && service.hold.is_none()
+        && service.dependency_wait.is_none()
         && task.spec_version != service.spec_version
         && task.spec.container.mounts == service.spec.task.container.mounts
 }

@@ -1,6 +1,6 @@
 //! Read views. A lookup is O(log n); objects come as shared pointers and are never copied.
 
-use crate::{AppliedRequest, GenericUse, Holder, Store, Usage};
+use crate::{AddressOwner, AppliedRequest, GenericUse, Store, Usage};
 use model::change::RequestId;
 use model::network::Protocol;
 use model::{
@@ -52,8 +52,8 @@ impl Store {
     }
 
     /// Services that wait for their dependencies, by id.
-    pub fn held_services(&self) -> impl Iterator<Item = &Arc<Service>> {
-        let ids = self.tables.indexes.held.iter();
+    pub fn waiting_services(&self) -> impl Iterator<Item = &Arc<Service>> {
+        let ids = self.tables.indexes.waiting.iter();
         ids.filter_map(|id| self.tables.services.get(id))
     }
 
@@ -76,8 +76,8 @@ impl Store {
         let id = self.tables.indexes.network_names.get(name)?;
         self.tables.networks.get(id)
     }
-    /// The holder of an address on a network.
-    pub fn holder_of(&self, network: &NetworkId, address: IpAddr) -> Option<&Holder> {
+    /// The owner of an address on a network.
+    pub fn address_owner(&self, network: &NetworkId, address: IpAddr) -> Option<&AddressOwner> {
         let taken = (network.clone(), address);
         self.tables.indexes.taken.get(&taken)
     }
@@ -85,7 +85,7 @@ impl Store {
     pub fn taken_on<'a>(
         &'a self,
         network: &NetworkId,
-    ) -> impl Iterator<Item = (IpAddr, &'a Holder)> + use<'a> {
+    ) -> impl Iterator<Item = (IpAddr, &'a AddressOwner)> + use<'a> {
         self.tables.indexes.taken_on(network)
     }
     /// The service that publishes this ingress port.

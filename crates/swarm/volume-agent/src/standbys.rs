@@ -341,7 +341,7 @@ impl Standbys {
             engine.remove_contained(&name, standby_of)
         });
         if let Err(error) = removed.await {
-            tracing::warn!(%error, "cannot compare a retired copy with its volume, so it stays");
+            tracing::warn!(%error, "cannot compare an old copy with its volume, so it stays");
         }
     }
 
@@ -369,7 +369,7 @@ impl Standbys {
                 })
                 .await
                 {
-                    tracing::warn!(%error, "cannot remove a retired copy");
+                    tracing::warn!(%error, "cannot remove an old copy");
                 }
             }
             for name in comparable {

@@ -93,7 +93,7 @@ fn a_locked_manager_keeps_its_lease() -> Result<()> {
 
 #[test]
 #[ignore = "scripts/slow standby-faults"]
-fn a_standby_that_leaves_keeps_its_copy_as_a_retired_volume() -> Result<()> {
+fn a_standby_that_leaves_retires_its_copy() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let writer = Writer::start(&swarm, "data", AUTOMATIC)?;
     fs::write(files(swarm.primary("data")?, "data").join("note"), "kept")?;

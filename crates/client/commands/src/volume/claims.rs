@@ -97,7 +97,7 @@ pub(super) fn retired(ours: &StarlingVolumeList) -> Option<String> {
     let bytes = (copies.iter()).fold(0, |sum: i64, it| sum.saturating_add(it.size.max(0)));
     let size = (bytes > 0).then(|| format!(", with {}", human_size(bytes, SIZE_DIGITS)));
     Some(format!(
-        "Retired copies stay until you remove them ({} now{}). If one is no longer needed: starling volume rm --node {} {}",
+        "Old copies stay until you remove them ({} now{}). If one is no longer needed: starling volume rm --node {} {}",
         copies.len(),
         size.unwrap_or_default(),
         largest.host,

@@ -106,10 +106,10 @@ pub(super) async fn stalled(session: &Session, service: &Service) -> Result<Opti
         return Ok(has_failed.then_some("its last run has failed"));
     }
     let status = service.update_status.clone().unwrap_or_default();
-    // A held service resumes by itself, and a one-shot pauses its update simply by exiting.
+    // A waiting service resumes by itself, and a one-shot pauses its update simply by exiting.
     let is_paused = status.state.ends_with("paused")
         && !progress::awaits_promotion(service)
-        && !status.is_held()
+        && !status.awaits_dependency()
         && !progress::has_completed(session, &service.id).await?;
     Ok(is_paused.then_some("its update is paused"))
 }

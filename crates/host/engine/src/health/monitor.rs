@@ -72,7 +72,7 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, p
             tokio::time::sleep(pause).await;
             // A paused container cannot respond, and that must not count against it.
             let mut states = container.state.subscribe();
-            let mut holds = container.holds.subscribe();
+            let mut freezes = container.timed_freezes.subscribe();
             let mut fencing = container.fencing.subscribe();
             let (engine, result) = loop {
                 // Nor can one that is paused for a snapshot or lacks a lease, after which the probe is repeated.
@@ -81,14 +81,14 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, p
                         .wait_for(|(run, it)| *run != number || it.since.is_none())
                         .await,
                 );
-                drop(holds.wait_for(|count| *count == 0).await);
+                drop(freezes.wait_for(|count| *count == 0).await);
                 let Some(engine) = engine.upgrade().map(Engine) else {
                     return;
                 };
                 tokio::select! {
                     biased;
                     _ = states.wait_for(|state| state.paused) => break (engine, None),
-                    _ = holds.wait_for(|count| *count > 0) => {}
+                    _ = freezes.wait_for(|count| *count > 0) => {}
                     _ = fencing.changed() => {}
                     result = run(&engine, container, &probe) => break (engine, result),
                 }

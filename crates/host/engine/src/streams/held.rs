@@ -10,9 +10,9 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The client of a container, until it is dropped.
-pub struct Holder(Arc<Container>);
+pub struct ClientGuard(Arc<Container>);
 
-impl Drop for Holder {
+impl Drop for ClientGuard {
     fn drop(&mut self) {
         self.0.is_held.send_replace(false);
     }
@@ -30,10 +30,10 @@ impl Engine {
     ///
     /// # Errors
     /// When it has another client, or has been started.
-    pub fn hold(&self, id: &str) -> Result<Holder, StreamError> {
+    pub fn hold(&self, id: &str) -> Result<ClientGuard, StreamError> {
         let container = self.0.find(id)?;
         match container.phase() == Phase::Created && !container.is_held.send_replace(true) {
-            true => Ok(Holder(container)),
+            true => Ok(ClientGuard(container)),
             false => Err(StreamError::Conflict(format!(
                 "container {id} has another client"
             ))),

@@ -21,7 +21,7 @@ const CHAIN: &str = "chain";
 /// The bytes that are read of a file with marks, which is more than the longest chain.
 const MAX_BYTES: u64 = 4096;
 
-/// Describes a copy as a retired volume whose name ends in `id`.
+/// Describes a copy as retired, with a name that ends in `id`.
 pub(super) fn as_retired(mut volume: Volume, id: &str, damage: Option<&str>) -> Volume {
     let retired = model::volume::moves::retired_name(&volume.name, id);
     let (name, labels) = (
@@ -143,7 +143,7 @@ impl Engine {
         }
         copies.append(&mut standbys);
         for name in self.0.volumes.unreadable() {
-            // The label of a retired volume is in the unreadable record, so only the volume's name shows that it is retired.
+            // The label of a retired copy is in the unreadable record, so only the volume's name shows that it is retired.
             let former = name.rsplit_once(".retired-").map(|(former, _)| former);
             copies.extend(self.read_copy(&name, former)?);
         }

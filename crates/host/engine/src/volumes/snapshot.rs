@@ -32,7 +32,7 @@ use futures_util::future::BoxFuture;
 use held::Held;
 use model::Timestamp;
 use model::volume::backup::SnapshotOptions;
-use sandbox::HoldEnd;
+use sandbox::FreezeEnd;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -219,10 +219,10 @@ impl PreparedSnapshot {
         }
         let is_incremental = self.copiers.iter().all(Copier::is_incremental);
         let probes = Probes::suspend(writers);
-        let hold = engine.0.supervisor().hold_of(&ids, limit);
+        let timed = engine.0.supervisor().timed_freeze(&ids, limit);
         let begun = Instant::now();
         let held = tokio::select! {
-            end = hold.freeze() => match end.map_err(not_paused)? {
+            end = timed.freeze() => match end.map_err(not_paused)? {
                 Some(end) => return Err(pauses::never_still(end, limit)),
                 None => Held::default(),
             },
@@ -233,7 +233,7 @@ impl PreparedSnapshot {
         let mut pass = Box::pin(self.last_pass(begun.checked_add(limit), held));
         let copied = tokio::time::timeout(left, &mut pass).await;
         let is_late = begun.elapsed() >= limit;
-        let end = hold.release().await.map_err(not_paused)?;
+        let end = timed.release().await.map_err(not_paused)?;
         let (pause, pauses) = (begun.elapsed(), &engine.0.pauses);
         drop((probes, gates));
         if is_kept && copied.is_err() {
@@ -243,11 +243,11 @@ impl PreparedSnapshot {
         }
         drop(pass);
         match (end, copied.ok().filter(|_| !is_late)) {
-            (HoldEnd::Stopped, _) => Err(pauses::interrupted()),
-            (HoldEnd::Deadline, _) | (_, None) => {
+            (FreezeEnd::Stopped, _) => Err(pauses::interrupted()),
+            (FreezeEnd::Deadline, _) | (_, None) => {
                 Err(pauses.missed(&self.volumes, limit, is_incremental))
             }
-            (HoldEnd::Released, Some(at)) => {
+            (FreezeEnd::Released, Some(at)) => {
                 let at = at?;
                 pauses.note(&self.volumes, pause, limit, is_incremental);
                 Ok((at, pause))

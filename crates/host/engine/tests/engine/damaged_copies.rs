@@ -57,7 +57,7 @@ fn fill(host: &Host, is_large: bool) {
     holes.write_all_at(b"middle", 500_000).unwrap();
 }
 
-/// Installs `data`, expects its bytes or a retired volume, and removes the result.
+/// Installs `data`, expects its bytes or a retired copy, and removes the result.
 async fn install(host: &Host, mark: &str, harm: Harm) {
     let engine = host.engine();
     let installed = engine.install_copy(mark, "data");

@@ -1,7 +1,7 @@
 //! Keeps resolver sockets open across daemon restarts, so that another process can answer on them.
 
 use super::Sockets;
-use crate::Holder;
+use crate::SocketKeeper;
 use model::TaskId;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,9 +14,9 @@ const NAME: &str = "resolver";
 const UDP: &str = "udp";
 const TCP: &str = "tcp";
 
-/// Stores the sockets of all containers' resolvers. Without a [`Holder`], they close when this daemon exits.
+/// Stores the sockets of all containers' resolvers. Without a [`SocketKeeper`], they close when this daemon exits.
 #[derive(Clone, Default)]
-pub(crate) struct SocketStore(Option<Arc<dyn Holder>>);
+pub(crate) struct SocketStore(Option<Arc<dyn SocketKeeper>>);
 
 impl fmt::Debug for SocketStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -27,8 +27,8 @@ impl fmt::Debug for SocketStore {
 }
 
 impl SocketStore {
-    pub(crate) fn by(holder: Option<Arc<dyn Holder>>) -> SocketStore {
-        SocketStore(holder)
+    pub(crate) fn by(keeper: Option<Arc<dyn SocketKeeper>>) -> SocketStore {
+        SocketStore(keeper)
     }
 
     /// Picks the resolver sockets of an earlier daemon out of `kept`, by task.
@@ -57,24 +57,24 @@ impl SocketStore {
         whole.collect()
     }
 
-    /// Hands the sockets to the holder so that the next daemon can use them.
+    /// Hands the sockets to the keeper so that the next daemon can use them.
     pub(crate) async fn keep(&self, task: &TaskId, sockets: &Sockets) {
-        let Some(holder) = &self.0 else {
+        let Some(keeper) = &self.0 else {
             return;
         };
         for (protocol, socket) in [(UDP, sockets.udp.as_fd()), (TCP, sockets.tcp.as_fd())] {
-            if let Err(error) = holder.keep(&name(task, protocol), socket).await {
+            if let Err(error) = keeper.keep(&name(task, protocol), socket).await {
                 tracing::debug!(%task, %error, "cannot keep the task's resolver sockets for the next daemon");
             }
         }
     }
 
     pub(crate) async fn forget(&self, task: &TaskId) {
-        let Some(holder) = &self.0 else {
+        let Some(keeper) = &self.0 else {
             return;
         };
         for protocol in [UDP, TCP] {
-            if let Err(error) = holder.forget(&name(task, protocol)).await {
+            if let Err(error) = keeper.forget(&name(task, protocol)).await {
                 tracing::debug!(%task, %error, "cannot release the task's resolver sockets");
             }
         }

@@ -7,7 +7,7 @@ mod budget;
 mod datagrams;
 mod streams;
 
-use crate::Holder;
+use crate::SocketKeeper;
 use crate::kernel::{KernelError, Namespace};
 use crate::nft::HostRules;
 use model::doctor::Problem;
@@ -35,20 +35,20 @@ pub(crate) struct Relays {
     busy: BTreeSet<Port>,
     /// Sockets of an earlier daemon.
     left: BTreeMap<Port, OwnedFd>,
-    holder: Option<Arc<dyn Holder>>,
+    keeper: Option<Arc<dyn SocketKeeper>>,
 }
 
 impl Relays {
     /// Takes an earlier daemon's listening sockets out of `kept`.
     pub(crate) fn open(
-        holder: Option<Arc<dyn Holder>>,
+        keeper: Option<Arc<dyn SocketKeeper>>,
         kept: &mut Vec<(String, OwnedFd)>,
     ) -> Relays {
         let own = kept.extract_if(.., |(name, _)| port(name).is_some());
         let left = own.filter_map(|(name, socket)| Some((port(&name)?, socket)));
         Relays {
             left: left.collect(),
-            holder,
+            keeper,
             ..Relays::default()
         }
     }
@@ -96,8 +96,8 @@ impl Relays {
     }
 
     async fn forget(&self, port: Port) {
-        if let Some(holder) = &self.holder
-            && let Err(error) = holder.forget(&name(port)).await
+        if let Some(keeper) = &self.keeper
+            && let Err(error) = keeper.forget(&name(port)).await
         {
             tracing::debug!(%error, "cannot release the socket of a published port");
         }
@@ -127,8 +127,8 @@ impl Relays {
             let (protocol, number) = port;
             let serving = match socket {
                 Ok(socket) => {
-                    if let Some(holder) = &self.holder
-                        && let Err(error) = holder.keep(&name(port), socket.as_fd()).await
+                    if let Some(keeper) = &self.keeper
+                        && let Err(error) = keeper.keep(&name(port), socket.as_fd()).await
                     {
                         tracing::debug!(%error, "cannot keep the socket of a published port for the next daemon");
                     }

@@ -214,18 +214,18 @@ impl Shared {
         let dir = &settings.dir;
         fs::create_dir_all(dir).tried(|| format!("create the directory {}", dir.display()))?;
         let links = Links::open(&host).await?;
-        let mut kept = match &settings.holder {
-            Some(holder) => holder.kept().await.unwrap_or_else(|error| {
+        let mut kept = match &settings.keeper {
+            Some(keeper) => keeper.kept().await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot recover the held sockets: traffic that arrived while the daemon was down is lost");
                 Vec::new()
             }),
             None => Vec::new(),
         };
         let mut state = State {
-            relays: Relays::open(settings.holder.clone(), &mut kept),
+            relays: Relays::open(settings.keeper.clone(), &mut kept),
             ..State::default()
         };
-        let socket_store = SocketStore::by(settings.holder.clone());
+        let socket_store = SocketStore::by(settings.keeper.clone());
         let mut left = SocketStore::left(kept);
         for (record, namespace) in Record::all(dir)? {
             if let Some(address) = record.outside {

@@ -18,11 +18,11 @@ mod connect;
 mod error;
 mod exec;
 mod freezing;
-mod holding;
 mod keeping;
 mod leases;
 mod link;
 mod sessions;
+mod timed_freeze;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -35,7 +35,7 @@ pub use attach::{Attachment, Input, Output};
 pub use connect::{SupervisorConfig, unsupported_containers};
 pub use error::{ClientError, ConnectError, ExecError, StartError};
 pub use exec::ExecHandle;
-pub use holding::Hold;
+pub use timed_freeze::TimedFreeze;
 
 use link::{Events, Link};
 

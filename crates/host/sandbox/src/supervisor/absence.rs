@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::server::Server;
-use crate::state::HoldEnd;
+use crate::state::FreezeEnd;
 use crate::stopping::{ABSENCE_LIMIT, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, StopRule};
 
 /// Tracks which containers to stop without a daemon, and when.
@@ -113,7 +113,7 @@ impl Server {
 
     fn stop_all_that(&mut self, concerns: impl Fn(&StopRule) -> bool, why: &'static str) {
         let now = Instant::now();
-        self.end_holds(HoldEnd::Stopped, |_| true);
+        self.end_timed_freezes(FreezeEnd::Stopped, |_| true);
         for (number, container) in &mut self.containers {
             let Some(live) = &mut container.live else {
                 continue;

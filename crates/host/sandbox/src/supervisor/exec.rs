@@ -75,7 +75,7 @@ impl Server {
             return self.reply(queued.requester, Err(refusal));
         }
         // Sessions bypass the queue: with no timeout, a few stuck on a dead mount would delay all health checks.
-        if queued.session.is_some() && !self.awaits_hold(&queued) {
+        if queued.session.is_some() && !self.awaits_timed_freeze(&queued) {
             return self.begin_exec(queued);
         }
         self.exec_queue.push_back(queued);
@@ -93,12 +93,14 @@ impl Server {
 
     /// The position in the queue of the first exec that may start.
     pub(super) fn next_exec(&self) -> Option<usize> {
-        self.exec_queue.iter().position(|it| !self.awaits_hold(it))
+        self.exec_queue
+            .iter()
+            .position(|it| !self.awaits_timed_freeze(it))
     }
 
-    fn awaits_hold(&self, queued: &QueuedExec) -> bool {
+    fn awaits_timed_freeze(&self, queued: &QueuedExec) -> bool {
         let container = self.by_id.get(&queued.id);
-        container.is_some_and(|number| self.is_held(*number))
+        container.is_some_and(|number| self.is_in_timed_freeze(*number))
     }
 
     fn begin_exec(&mut self, queued: QueuedExec) {
@@ -316,7 +318,8 @@ impl Server {
     pub(super) fn continue_kills(&mut self, now: Instant) -> Option<Duration> {
         let is_frozen = |number: u64| {
             let container = self.containers.get(&number);
-            self.is_held(number) || container.is_some_and(|it| it.state.frozen || it.is_fenced())
+            self.is_in_timed_freeze(number)
+                || container.is_some_and(|it| it.state.frozen || it.is_fenced())
         };
         let execs = self.execs.iter();
         let open = execs.filter(|(_, exec)| exec.ending.is_some() && !is_frozen(exec.number));

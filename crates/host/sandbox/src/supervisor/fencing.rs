@@ -1,7 +1,7 @@
 //! Freezes the containers that write to a volume whose lease has expired. They are then called fenced.
 //!
 //! The deadlines are in each container's spec, so they do not depend on a client. A cgroup is frozen while it is fenced,
-//! paused or held. A fenced container gets no execs, and is killed instead of being stopped.
+//! paused or in a timed freeze. A fenced container gets no execs, and is killed instead of being stopped.
 
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};

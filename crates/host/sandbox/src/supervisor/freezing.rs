@@ -24,13 +24,13 @@ impl Container {
 }
 
 impl Server {
-    /// Thaws a container unless it is paused, held or fenced.
+    /// Thaws a container unless it is paused, fenced or in a timed freeze.
     pub(super) fn thaw_if_free(&self, number: u64) {
         if let Some(container) = self.containers.get(&number)
             && container.live.is_some()
             && !container.state.frozen
             && !container.is_fenced()
-            && !self.is_held(number)
+            && !self.is_in_timed_freeze(number)
             && let Err(error) =
                 Group::from_name(&container.state.cgroup).thaw(&self.launcher.host.layout)
         {
@@ -44,7 +44,7 @@ impl Server {
         if frozen && self.is_being_joined(number) {
             return Ok(Reply::NotYet);
         }
-        let is_held = self.is_held(number);
+        let is_in_timed_freeze = self.is_in_timed_freeze(number);
         let container = self.containers.get_mut(&number);
         let Some(container) = container.filter(|c| c.state.status == Status::Running) else {
             return Err(Refusal::not_running(id));
@@ -52,8 +52,8 @@ impl Server {
         let layout = &self.launcher.host.layout;
         let refused = |error: CgroupError| Refusal::new(RefusalKind::Conflict, error.to_string());
         if !frozen {
-            // The end of the hold thaws it.
-            container.state.frozen &= !is_held;
+            // The end of the timed freeze thaws it.
+            container.state.frozen &= !is_in_timed_freeze;
             container.thaw(layout).map_err(refused)?;
             return Ok(Reply::Done);
         }

@@ -4,7 +4,7 @@
 //! startup    startup   new session and name, sealed executable, lock, orphans, socket
 //! loop       server    epoll (poller): clients (connection) and their requests
 //! containers lifecycle starting, reaping; freezing; turns: limits concurrent starts
-//!            holding   freezing with a deadline, for snapshots
+//!            timed_freeze  freezing with a deadline, for snapshots
 //!            fencing   freezing when the lease of a volume expires
 //!            launch    validation, cgroup, pipes, clone; the child sets itself up (crate::container)
 //!            container in-memory state: the validated spec, the setup report
@@ -15,7 +15,7 @@
 //! ```
 //!
 //! It sleeps in epoll without a timeout, with three exceptions: every few milliseconds while a cgroup cannot be removed
-//! yet, at a deadline in `absence`, `holding` or `turns`, and once a second while it has neither a container nor a
+//! yet, at a deadline in `absence`, `timed_freeze` or `turns`, and once a second while it has neither a container nor a
 //! daemon. Everything that may block for long runs in the child.
 
 mod absence;
@@ -25,7 +25,6 @@ mod container;
 mod exec;
 mod fencing;
 mod freezing;
-mod holding;
 mod idle;
 mod keeping;
 mod launch;
@@ -35,6 +34,7 @@ mod server;
 mod sessions;
 mod startup;
 mod streams;
+mod timed_freeze;
 mod turns;
 
 use std::ffi::OsString;

@@ -16,13 +16,13 @@ use super::connection::Connection;
 use super::container::{Container, Requester};
 use super::exec::{Exec, QueuedExec};
 use super::fencing::LeaseTimer;
-use super::holding::Hold;
 use super::idle::{Idle, Verdict};
 use super::keeping::{AcceptMode, Kept};
 use super::launch::Launcher;
 use super::poller::{self, Poller, Token};
 use super::sessions::Sessions;
 use super::startup::StartupError;
+use super::timed_freeze::TimedFreeze;
 use super::turns::SetupSlots;
 use crate::cgroup::Group;
 use crate::identity::FileIdentity;
@@ -72,7 +72,7 @@ pub(super) struct Server {
     /// The cgroups that could not be removed yet, with the number of attempts.
     pub(super) removals: Vec<(Group, u32)>,
     pub(super) absence: Absence,
-    pub(super) holds: Vec<Hold>,
+    pub(super) timed_freezes: Vec<TimedFreeze>,
     pub(super) lease_timer: LeaseTimer,
     idle: Idle,
     pub(super) kept: Kept,
@@ -126,7 +126,7 @@ impl Server {
             streams: AllStreams::default(),
             removals: Vec::new(),
             absence: Absence::default(),
-            holds: Vec::new(),
+            timed_freezes: Vec::new(),
             idle,
             kept: Kept::new(),
             resolver: None,
@@ -153,8 +153,8 @@ impl Server {
             let removal = (!self.removals.is_empty()).then_some(REMOVAL_PAUSE);
             let now = Instant::now();
             let pauses = [
-                // These two may end holds, for which execs wait.
-                self.check_holds(now),
+                // These two may end timed freezes, for which execs wait.
+                self.check_timed_freezes(now),
                 self.check_absence(),
                 self.continue_kills(now),
                 (!self.queue.is_empty()).then(|| self.start_turns.wait(now)),
@@ -304,7 +304,7 @@ impl Server {
         self.queue
             .retain(|queued| queued.requester.connection != number);
         self.leave_execs(number);
-        self.leave_holds(number);
+        self.leave_timed_freezes(number);
         self.answer_waiting_callers();
         self.start_resolver();
     }
@@ -372,8 +372,8 @@ impl Server {
                 hold,
                 ids,
                 limit_ms,
-            } => self.begin_hold((connection, hold), &ids, Duration::from_millis(limit_ms)),
-            Request::Release { hold } => self.release_hold((connection, hold)),
+            } => self.begin_timed_freeze((connection, hold), &ids, Duration::from_millis(limit_ms)),
+            Request::Release { hold } => self.release_timed_freeze((connection, hold)),
             Request::Lease(lease) => self.set_lease(&lease),
             Request::Revoke { name } => self.revoke_lease(&name),
             Request::Shutdown => self.shutdown(requester),
@@ -482,7 +482,7 @@ impl Server {
         let sent = sys::check(unsafe { libc::kill(container.state.pid, signal) });
         if ends {
             container.thaw_for_stop(&self.launcher.host.layout);
-            self.interrupt_holds(number);
+            self.interrupt_timed_freezes(number);
         }
         match sent {
             Ok(_) => Ok(Reply::Done),

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::common::{Host, config, exec_shell, output};
-use crate::holds::{LONG, frozen, is_frozen};
+use crate::timed_freezes::{LONG, frozen, is_frozen};
 use sandbox::spec::{Hook, Hooks};
-use sandbox::{ContainerSpec, HoldEnd, StartError, VolumeLease, boot_time};
+use sandbox::{ContainerSpec, FreezeEnd, StartError, VolumeLease, boot_time};
 use test_support::{eventually, in_time};
 
 const SHORT: Duration = Duration::from_millis(200);
@@ -88,16 +88,16 @@ async fn a_hold_and_an_expiry_do_not_end_each_other() {
     let (host, specs) = expired().await;
     frozen(&host, &specs).await.release().await.unwrap();
     assert!(is_frozen(&specs[0]));
-    let hold = host
+    let timed = host
         .supervisor
-        .hold_of(&[specs[0].id.clone()], Duration::ZERO);
-    hold.freeze().await.unwrap();
-    assert_eq!(hold.release().await, Ok(HoldEnd::Deadline));
+        .timed_freeze(&[specs[0].id.clone()], Duration::ZERO);
+    timed.freeze().await.unwrap();
+    assert_eq!(timed.release().await, Ok(FreezeEnd::Deadline));
     assert!(is_frozen(&specs[0]));
-    let hold = frozen(&host, &specs).await;
+    let timed = frozen(&host, &specs).await;
     set(&host, "a", Some(LONG)).await;
     assert!(is_frozen(&specs[0]));
-    hold.release().await.unwrap();
+    timed.release().await.unwrap();
     assert!(!is_frozen(&specs[0]));
 }
 

@@ -49,7 +49,7 @@ pub struct RestoredVolume {
     pub from: NodeId,
     /// The node that gets the backup. It differs from `from` only if that was lost during the switch.
     pub to: NodeId,
-    /// The name of the retired volume that has the backup until the switch.
+    /// The name of the retired copy that has the backup until the switch.
     pub copy: String,
     /// The bytes that are in that copy, of `total`.
     pub bytes: u64,

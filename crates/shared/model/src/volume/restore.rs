@@ -36,7 +36,7 @@ pub fn outdated(Claim { volume, host, .. }: &Claim) -> String {
 /// Why a volume cannot be created while the host has a move's complete copy of it at `path`.
 pub fn arriving(volume: &str, path: &str) -> String {
     format!(
-        "the volume {volume} is being moved to this host: wait until the move has ended. If no move is under way, its copy in {path} becomes a retired volume when you stop its service and run 'starling volume backup restore --force {volume}' or 'starling volume import' on a manager"
+        "the volume {volume} is being moved to this host: wait until the move has ended. If no move is under way, its copy in {path} becomes an old copy when you stop its service and run 'starling volume backup restore --force {volume}' or 'starling volume import' on a manager"
     )
 }
 

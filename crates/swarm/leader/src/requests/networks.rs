@@ -11,7 +11,7 @@ use model::{
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use store::Holder;
+use store::AddressOwner;
 
 pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<NetworkSpec>) -> Planned {
     validate::network(&spec)?;
@@ -119,13 +119,13 @@ pub(super) fn remove(context: &RequestContext<'_>, id: NetworkId) -> Planned {
         .view
         .taken_on(&id)
         .filter_map(|(_, holder)| match holder {
-            Holder::Service(service) => Some(format!("service {service}")),
-            Holder::Task(task) => context
+            AddressOwner::Service(service) => Some(format!("service {service}")),
+            AddressOwner::Task(task) => context
                 .view
                 .is_meant_to_run(task)
                 .then(|| format!("task {task}")),
-            Holder::Node(_) => None,
-            Holder::StandaloneContainer(node, container) => {
+            AddressOwner::Node(_) => None,
+            AddressOwner::StandaloneContainer(node, container) => {
                 let node = context.view.node(node)?;
                 let is_up = node.status.state != NodeState::Down;
                 is_up.then(|| format!("container {container:.12} on node {}", node.id))

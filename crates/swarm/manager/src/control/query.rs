@@ -10,7 +10,7 @@ use model::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use store::{FindError, Holder, Store};
+use store::{AddressOwner, FindError, Store};
 
 /// Information about managers that only the leader has.
 #[derive(Default)]
@@ -245,7 +245,7 @@ fn select_tasks(view: &Store, selector: &TaskSelector) -> Result<Vec<Arc<Task>>,
         }
         TaskSelector::OnNetwork(id) => {
             let tasks = view.taken_on(id).filter_map(|(_, holder)| match holder {
-                Holder::Task(task) => view.task(task),
+                AddressOwner::Task(task) => view.task(task),
                 _ => None,
             });
             tasks.cloned().collect()

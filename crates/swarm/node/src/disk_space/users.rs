@@ -90,7 +90,7 @@ fn of_volume(engine: &Engine, VolumeView { volume, users }: &VolumeView) -> (Str
             )
         }
         None if volume.labels.contains_key(RETIRED_LABEL) => {
-            (format!("the retired copy {name}"), removal)
+            (format!("the old copy {name}"), removal)
         }
         None if users.is_empty() => (format!("volume {name}"), removal),
         None => (

@@ -19,7 +19,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// The release whose features and formats this daemon uses. Clones share its end.
 #[derive(Clone, Debug)]
-pub struct Hold {
+pub struct VersionHold {
     held: Release,
     path: PathBuf,
     since: Option<SystemTime>,
@@ -27,10 +27,10 @@ pub struct Hold {
     pub(super) reads: Arc<AtomicU32>,
 }
 
-impl Default for Hold {
+impl Default for VersionHold {
     /// No hold.
-    fn default() -> Hold {
-        Hold {
+    fn default() -> VersionHold {
+        VersionHold {
             held: Release::CURRENT,
             path: PathBuf::new(),
             since: None,
@@ -39,7 +39,7 @@ impl Default for Hold {
     }
 }
 
-impl Hold {
+impl VersionHold {
     /// Checks the daemon's setting before anything is written. A hold below the floor is ignored if it has ended.
     ///
     /// # Errors
@@ -59,11 +59,11 @@ impl Hold {
 
     /// Begins or continues the hold that the daemon's setting asks for, unless it has been ended. If the file cannot be read,
     /// the hold is in force, because that loses nothing.
-    pub fn open(data_root: &Path, held: Release) -> Hold {
-        let mut hold = Hold {
+    pub fn open(data_root: &Path, held: Release) -> VersionHold {
+        let mut hold = VersionHold {
             held,
             path: data_root.join(FILE),
-            ..Hold::default()
+            ..VersionHold::default()
         };
         if held == Release::CURRENT {
             // A file that stays would only affect a later hold of the same release.
@@ -186,7 +186,7 @@ mod tests {
     #[test]
     fn an_ended_hold_stays_ended_until_its_setting_was_removed() {
         let root = tempfile::tempdir().unwrap();
-        let open = |release| Hold::open(root.path(), release);
+        let open = |release| VersionHold::open(root.path(), release);
         let hold = open(HELD);
         assert!(hold.release() == HELD && hold.warning().is_some());
         assert!(hold.clone().end().unwrap() && !hold.end().unwrap());
@@ -199,21 +199,24 @@ mod tests {
     #[test]
     fn a_hold_below_the_floor_is_ignored_only_if_it_has_ended() {
         let (root, old) = (tempfile::tempdir().unwrap(), Release::V0_6);
-        assert_eq!(Hold::check(root.path(), HELD), Ok(()));
-        let refusal = Hold::check(root.path(), old).unwrap_err();
+        assert_eq!(VersionHold::check(root.path(), HELD), Ok(()));
+        let refusal = VersionHold::check(root.path(), old).unwrap_err();
         assert!(refusal.contains("remove that setting"), "{refusal}");
         std::fs::write(root.path().join(FILE), "0.6.0 held\n").unwrap();
-        assert_eq!(Hold::check(root.path(), old), Err(refusal));
+        assert_eq!(VersionHold::check(root.path(), old), Err(refusal));
         std::fs::write(root.path().join(FILE), "0.6.0 ended\n").unwrap();
-        assert_eq!(Hold::check(root.path(), old), Ok(()));
-        assert_eq!(Hold::open(root.path(), old).release(), Release::CURRENT);
+        assert_eq!(VersionHold::check(root.path(), old), Ok(()));
+        assert_eq!(
+            VersionHold::open(root.path(), old).release(),
+            Release::CURRENT
+        );
     }
 
     #[test]
     fn a_hold_goes_on_if_its_end_cannot_be_stored() {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir(root.path().join(FILE)).unwrap();
-        let hold = Hold::open(root.path(), HELD);
+        let hold = VersionHold::open(root.path(), HELD);
         assert!(hold.end().is_err());
         assert_eq!(hold.release(), HELD);
     }
@@ -221,10 +224,10 @@ mod tests {
     #[test]
     fn the_reminder_comes_two_weeks_after_the_first_start() {
         let (root, now) = (tempfile::tempdir().unwrap(), SystemTime::now());
-        Hold::open(root.path(), HELD);
+        VersionHold::open(root.path(), HELD);
         let file = std::fs::File::open(root.path().join(FILE)).unwrap();
         file.set_modified(now - 13 * DAY).unwrap();
-        let hold = Hold::open(root.path(), HELD);
+        let hold = VersionHold::open(root.path(), HELD);
         assert_eq!(hold.reminder(now), None);
         let reminder = hold.reminder(now + DAY).unwrap();
         assert!(reminder.problem.contains("14 days"), "{reminder}");

@@ -43,7 +43,7 @@ pub(super) struct LocalNode {
     pub(super) refusal: watch::Sender<String>,
     pub(super) connector: Connector,
     pub(super) manager: Option<Manager>,
-    hold: super::Hold,
+    hold: super::VersionHold,
     state: Mutex<State>,
     taken: Instant,
     stop: CancellationToken,

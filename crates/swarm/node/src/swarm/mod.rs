@@ -34,7 +34,7 @@ pub use backend::LocalState;
 pub use ca_client::{enroll, until_outdated};
 pub use error::SwarmError;
 pub use force_new_cluster::{Addresses, Recover};
-pub use hold::Hold;
+pub use hold::VersionHold;
 pub use info::{Info, join_tokens, labelled_token};
 pub use init::Init;
 pub use join::Join;
@@ -72,7 +72,7 @@ pub struct SwarmConfig {
     /// Where a locked manager gets its unlock key by itself.
     pub unlock_key: Option<KeySource>,
     /// Decides the log format that it announces.
-    pub hold: Hold,
+    pub hold: VersionHold,
     keys: keys::Keys,
     /// The Raft timeouts.
     pub raft: RaftTiming,
@@ -112,7 +112,7 @@ impl SwarmConfig {
             dir: dir.into(),
             standby_dir: None,
             unlock_key: None,
-            hold: Hold::default(),
+            hold: VersionHold::default(),
             keys: keys::Keys::default(),
             raft: RaftTiming::default(),
             limits: leader::Limits::default(),

@@ -47,7 +47,8 @@ impl TestNode {
     async fn held() -> TestNode {
         let dir = tempfile::tempdir().unwrap();
         let mut config = config(&dir);
-        config.hold = crate::swarm::Hold::open(dir.path(), model::feature::Release::OLDEST_HOLD);
+        config.hold =
+            crate::swarm::VersionHold::open(dir.path(), model::feature::Release::OLDEST_HOLD);
         let swarm = Swarm::open(config).await;
         TestNode { swarm, dir }
     }

@@ -118,7 +118,7 @@ fn a_task_lost_before_the_migration_returns_with_the_old_spec() {
 }
 
 #[test]
-fn a_rollback_ends_the_wait_without_deploying_a_held_spec() {
+fn a_rollback_ends_the_wait_without_deploying_a_waiting_spec() {
     let mut world = after_a_failed_migration();
     let before = world.ids();
     world.roll_back();
@@ -136,7 +136,7 @@ fn a_rollback_ends_the_wait_without_deploying_a_held_spec() {
 }
 
 #[test]
-fn a_held_revision_is_not_a_rollback_target() {
+fn a_waiting_revision_is_not_a_rollback_target() {
     let mut world = after_a_failed_migration();
     world.update(|s| image(s, "v3"));
     world.update_as("migrate", |s| image(s, "short"));
@@ -148,7 +148,7 @@ fn a_held_revision_is_not_a_rollback_target() {
 }
 
 #[test]
-fn a_held_revision_is_replaced_by_the_next() {
+fn a_waiting_revision_is_replaced_by_the_next() {
     let mut world = World::new();
     world.create(1, |_| {});
     for number in 0..MAX_REVISIONS {

@@ -81,18 +81,18 @@ impl Run {
             }
             let before = self.world.store.clone();
             self.world.decide();
-            self.check_no_task_of_held_spec(&before);
+            self.check_no_task_of_waiting_spec(&before);
             let rng = &mut self.rng;
             self.world.run_agents_for(|_| !rng.one_in(3));
         }
     }
 
-    /// Checks that no task was created from a spec that is still held.
-    fn check_no_task_of_held_spec(&self, before: &store::Store) {
+    /// Checks that no task was created from a spec that still waits.
+    fn check_no_task_of_waiting_spec(&self, before: &store::Store) {
         let store = &self.world.store;
         for task in store.tasks().filter(|t| before.task(&t.id).is_none()) {
             let service = store.service(&task.service).expect("it has a new task");
-            if service.hold.is_some() {
+            if service.dependency_wait.is_some() {
                 let allowed = service.in_force().map(|(_, version)| version);
                 assert!(
                     Some(task.spec_version) <= allowed,
@@ -378,7 +378,7 @@ impl Run {
             world
                 .store
                 .services()
-                .filter(|s| s.hold.is_some())
+                .filter(|s| s.dependency_wait.is_some())
                 .cloned()
                 .collect()
         };
@@ -400,7 +400,7 @@ impl Run {
         for service in store.services().filter(|s| s.in_force().is_some()) {
             let state = service.update_status.as_ref().map(|s| s.state);
             assert!(
-                service.hold.is_some() || !state.is_some_and(|s| s.is_under_way()),
+                service.dependency_wait.is_some() || !state.is_some_and(|s| s.is_under_way()),
                 "{}",
                 self.describe(service)
             );
@@ -414,17 +414,17 @@ impl Run {
                 );
             }
         }
-        // A held service replaces nothing, not even a successor that its node does not suit any more.
-        let is_held_successor = |task: &Task| {
+        // A waiting service replaces nothing, not even a successor that its node does not suit any more.
+        let is_waiting_successor = |task: &Task| {
             let mut others = store.tasks_in_slot(&task.service, &task.slot_key()).iter();
             task.status.state == TaskState::Pending
-                && (store.service(&task.service)).is_some_and(|it| it.hold.is_some())
+                && (store.service(&task.service)).is_some_and(|it| it.dependency_wait.is_some())
                 && others.any(|it| it.is_wanted() && it.status.state == TaskState::Running)
         };
         let mut lost = store
             .tasks()
             .filter(|t| t.is_wanted() && !t.status.state.is_terminal())
-            .filter(|t| t.status.state != TaskState::Running && !is_held_successor(t));
+            .filter(|t| t.status.state != TaskState::Running && !is_waiting_successor(t));
         if let Some(task) = lost.next() {
             let service = store.service(&task.service).map(|it| self.describe(it));
             panic!("{task:?} does not run: {}", service.unwrap_or_default());

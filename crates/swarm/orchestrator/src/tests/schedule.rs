@@ -324,7 +324,7 @@ fn a_run_does_not_wait_for_the_promotion_of_a_dependency() {
     world.advance(10 * MINUTE);
     let status = world.service_as("db").update_status.clone().unwrap();
     assert_eq!(status.state, UpdateState::AwaitingPromotion);
-    assert!(world.service_as("web").hold.is_some());
+    assert!(world.service_as("web").dependency_wait.is_some());
     assert_eq!(world.run_state(), RunState::Succeeded);
 }
 

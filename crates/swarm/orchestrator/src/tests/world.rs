@@ -227,9 +227,9 @@ impl World {
             Change::SetDesired { .. } | Change::RemoveTask { .. } => in_turns,
             _ => false,
         };
-        // A held service sees the changes to its dependency only in the next decision.
-        let may_repeat =
-            changes.iter().any(needs_another_pass) || self.store.held_services().next().is_some();
+        // A waiting service sees the changes to its dependency only in the next decision.
+        let may_repeat = changes.iter().any(needs_another_pass)
+            || self.store.waiting_services().next().is_some();
         self.commit(changes.clone());
         let again = self.reconcile(&Dirty::everything()).changes;
         assert!(

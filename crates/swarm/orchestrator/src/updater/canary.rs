@@ -34,7 +34,11 @@ enum Rank {
 pub(crate) fn choose(plan: &mut ServicePlan<'_>) {
     let service = plan.service;
     // While a service waits for its dependencies, all slots follow the stable spec anyway.
-    let Some(canary) = service.canary.as_ref().filter(|_| service.hold.is_none()) else {
+    let Some(canary) = service
+        .canary
+        .as_ref()
+        .filter(|_| service.dependency_wait.is_none())
+    else {
         return;
     };
     let mut wanted = usize::try_from(service.spec.update_canary).unwrap_or(usize::MAX);

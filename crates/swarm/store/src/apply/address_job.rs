@@ -5,7 +5,7 @@
 use super::Run;
 use crate::since;
 use model::address::{FloatingAddress, without_holder};
-use model::dependency::Hold;
+use model::dependency::DependencyWait;
 use model::schedule::JobRun;
 use model::{Service, ServiceSpec, TaskSpec};
 use std::sync::Arc;
@@ -63,7 +63,7 @@ impl Run<'_> {
         // The scheduler places all tasks of one spec version by the same constraints.
         new.spec_version = self.index;
         new.job = self.run_of(&new.spec);
-        (new.hold, new.update_status) = (Hold::at_first(&new.spec), None);
+        (new.dependency_wait, new.update_status) = (DependencyWait::at_first(&new.spec), None);
         if new.spec.schedule.is_some() {
             new.schedule_status.last_run = Some(JobRun::started(None));
         }

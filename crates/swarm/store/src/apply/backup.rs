@@ -3,7 +3,7 @@
 
 use super::Run;
 use crate::guard::{ensure, exists, not_found};
-use crate::{Holder, Store};
+use crate::{AddressOwner, Store};
 use model::backup::{BackupChange, Recovery, RecoveryChange, Schedule};
 use model::{Cluster, Refusal, ServiceId, Task};
 
@@ -115,8 +115,8 @@ impl Run<'_> {
         let node = task.placed_on();
         let node = node.ok_or(Refusal::Invariant("an adopted task must have a node"))?;
         self.tables.known_node(node)?;
-        let holder = Holder::Task(task.id.clone());
-        self.tables.addresses_are_free(&task.attachments, &holder)?;
+        let owner = AddressOwner::Task(task.id.clone());
+        self.tables.addresses_are_free(&task.attachments, &owner)?;
         self.put(Task {
             meta: self.new_meta(),
             ..task.clone()

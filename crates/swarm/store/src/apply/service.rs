@@ -1,12 +1,12 @@
 //! Changes of services: versions, revisions and runs of jobs.
 
 use super::Run;
-use crate::Holder;
+use crate::AddressOwner;
 use crate::guard::{ensure, exists, version};
 use crate::since;
 use model::canary::Canary;
 use model::change::{Change, Refusal};
-use model::dependency::Hold;
+use model::dependency::DependencyWait;
 use model::handover::Handover;
 use model::network::Endpoint;
 use model::schedule::ScheduleStatus;
@@ -56,10 +56,10 @@ impl Run<'_> {
             } => {
                 let mut new = Service::clone(&*self.tables.known_service(id)?);
                 ensure(
-                    new.spec_version == *if_spec_version && new.hold.is_some(),
-                    "the dependencies were met for a specification that is no longer held",
+                    new.spec_version == *if_spec_version && new.dependency_wait.is_some(),
+                    "the dependencies were met for a specification that no longer waits",
                 )?;
-                new.hold = None;
+                new.dependency_wait = None;
                 new.update_status = None;
                 self.put(new);
                 Ok(())
@@ -88,9 +88,9 @@ impl Run<'_> {
                     new.spec_version == *if_spec_version,
                     "the addresses are for a specification that the service no longer has",
                 )?;
-                let holder = Holder::Service(id.clone());
+                let owner = AddressOwner::Service(id.clone());
                 self.tables
-                    .addresses_are_free(&endpoint.addresses, &holder)?;
+                    .addresses_are_free(&endpoint.addresses, &owner)?;
                 self.tables.ports_are_free(id, &endpoint.ports)?;
                 new.endpoint = endpoint.clone();
                 self.put(new);
@@ -124,7 +124,7 @@ impl Run<'_> {
             job: self.run_of(spec),
             schedule_status: ScheduleStatus::default(),
             endpoint: Endpoint::default(),
-            hold: Hold::at_first(spec).filter(|_| spec.schedule.is_none()),
+            dependency_wait: DependencyWait::at_first(spec).filter(|_| spec.schedule.is_none()),
             canary: None,
             handover: Handover::default(),
         };
@@ -184,10 +184,10 @@ impl Run<'_> {
         let mut new = Service::clone(old);
         let serving = old.serving_spec();
         let skips_canary = old.canary.is_some();
-        // A spec that was held and never ran is not a rollback target, and neither is one that only canaries ran.
+        // A spec that waited and never ran is not a rollback target, and neither is one that only canaries ran.
         let counts_from = skips_canary
             .then_some(spec)
-            .or(old.hold.as_ref().map(|_| &old.spec));
+            .or(old.dependency_wait.as_ref().map(|_| &old.spec));
         new.previous_spec = Some(match counts_from {
             Some(current) => {
                 let mut previous = current.back_to(serving);
@@ -222,9 +222,9 @@ impl Run<'_> {
         new.schedule_status = schedule_status;
         if spec.schedule.is_none() || is_forced {
             new.job = self.run_of(spec);
-            new.hold = Hold::after(old, spec, cause);
+            new.dependency_wait = DependencyWait::after(old, spec, cause);
         } else if !schedule_status.is_running() {
-            new.hold = None;
+            new.dependency_wait = None;
         }
         new.canary = Canary::after(old, spec, self.index, cause);
         if let Some(canary) = new.canary.as_mut().filter(|_| self.is_frozen(&old.id)) {
@@ -233,7 +233,7 @@ impl Run<'_> {
         }
         self.write_history(&mut new.history, &old.spec, spec, cause);
         note_promotion(&mut new);
-        if old.hold.is_some()
+        if old.dependency_wait.is_some()
             && spec.begins_revision(&old.spec)
             && old.spec.begins_revision(serving)
         {
@@ -250,7 +250,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Each run of a scheduled job waits for the job's dependencies, and is held no longer than it lasts.
+    /// Each run of a scheduled job waits for the job's dependencies, but no longer than it lasts.
     fn advance_schedule(
         &mut self,
         old: &Service,
@@ -271,11 +271,11 @@ impl Run<'_> {
                 "this time of the schedule has already been run or skipped",
             )?;
             new.job = self.run_of(&old.spec);
-            new.hold = Hold::at_first(&old.spec);
+            new.dependency_wait = DependencyWait::at_first(&old.spec);
         } else if !status.is_running() {
-            new.hold = None;
+            new.dependency_wait = None;
         }
-        if old.hold.is_some() && new.hold.is_none() {
+        if old.dependency_wait.is_some() && new.dependency_wait.is_none() {
             new.update_status = None;
         }
         self.put(new);

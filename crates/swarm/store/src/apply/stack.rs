@@ -81,7 +81,7 @@ impl Run<'_> {
                 let run = service.job.as_mut();
                 run.ok_or(Refusal::Invariant("only a job has runs"))?
                     .is_skipped = true;
-                service.hold = None;
+                service.dependency_wait = None;
                 self.put(service);
             }
             StackStep::Hand { service, from, to } => self.hand(service, from, to)?,

@@ -1,7 +1,7 @@
 //! Changes to tasks: the observed and desired states, which only move forward, and the assignment to a node.
 
 use super::Run;
-use crate::Holder;
+use crate::AddressOwner;
 use crate::guard::ensure;
 use crate::since;
 use model::change::{Change, NewTask, Refusal};
@@ -59,8 +59,8 @@ impl Run<'_> {
                     old.status.state == TaskState::New && status.state == TaskState::Pending,
                     "a task's addresses can only be set once, before it is scheduled",
                 )?;
-                let holder = Holder::Task(id.clone());
-                self.tables.addresses_are_free(attachments, &holder)?;
+                let owner = AddressOwner::Task(id.clone());
+                self.tables.addresses_are_free(attachments, &owner)?;
                 self.write_task(&old, |task| {
                     task.attachments = attachments.clone();
                     task.status = status.clone();

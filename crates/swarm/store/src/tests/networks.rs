@@ -1,6 +1,6 @@
 //! Networks, and who may hold their addresses and the published ports.
 
-use crate::Holder;
+use crate::AddressOwner;
 use crate::testing::*;
 use model::network::{
     Attachment, Endpoint, HostEndpoint, Port, Protocol, PublishMode, StandaloneContainer, Subnet,
@@ -137,18 +137,18 @@ fn networks_share_no_id_name_vxlan_id_or_address() {
 }
 
 #[test]
-fn an_address_is_in_its_subnet_and_has_one_holder() {
+fn an_address_is_in_its_subnet_and_has_one_owner() {
     type Take = fn(Attachment) -> Change;
-    let holders: [(Take, Holder); 4] = [
-        (of_task, Holder::Task("t".into())),
-        (of_service, Holder::Service("s".into())),
-        (of_host, Holder::Node("n1".into())),
+    let owners: [(Take, AddressOwner); 4] = [
+        (of_task, AddressOwner::Task("t".into())),
+        (of_service, AddressOwner::Service("s".into())),
+        (of_host, AddressOwner::Node("n1".into())),
         (
             of_container,
-            Holder::StandaloneContainer("n1".into(), "c".into()),
+            AddressOwner::StandaloneContainer("n1".into(), "c".into()),
         ),
     ];
-    for (take, holder) in &holders {
+    for (take, owner) in &owners {
         let mut f = fixture();
         f.assert_refused([take(on("x", "10.0.1.5"))], "network x not found");
         for gateway_or_foreign in ["10.0.1.1", "10.0.2.5"] {
@@ -156,16 +156,16 @@ fn an_address_is_in_its_subnet_and_has_one_holder() {
         }
         f.must_apply([take(on("a", "10.0.1.5")), of_host(on("b", "10.0.2.5"))]);
         let (a, address) = ("a".into(), [10, 0, 1, 5].into());
-        assert_eq!(f.store.holder_of(&a, address), Some(holder));
-        assert_eq!(Vec::from_iter(f.store.taken_on(&a)), [(address, holder)]);
-        for (take, _) in holders.iter().filter(|(_, other)| other != holder) {
+        assert_eq!(f.store.address_owner(&a, address), Some(owner));
+        assert_eq!(Vec::from_iter(f.store.taken_on(&a)), [(address, owner)]);
+        for (take, _) in owners.iter().filter(|(_, other)| other != owner) {
             f.assert_refused([take(on("a", "10.0.1.5"))], "already in use");
         }
-        f.must_apply(match holder {
-            Holder::Task(_) => vec![set_state("t", TaskState::Rejected)],
+        f.must_apply(match owner {
+            AddressOwner::Task(_) => vec![set_state("t", TaskState::Rejected)],
             _ => vec![take(on("a", "10.0.1.5")), take(on("a", "10.0.1.6"))],
         });
-        assert_eq!(f.store.holder_of(&a, address), None);
+        assert_eq!(f.store.address_owner(&a, address), None);
     }
 }
 

@@ -44,7 +44,7 @@ fn revisions(f: &Fixture) -> Vec<u64> {
 }
 
 #[test]
-fn a_held_spec_is_released_once_and_leaves_no_revision_if_it_never_ran() {
+fn a_waiting_spec_is_released_once_and_leaves_no_revision_if_it_never_ran() {
     let mut f = Fixture::new();
     let release = |if_spec_version| {
         [Change::ReleaseService {
@@ -54,7 +54,7 @@ fn a_held_spec_is_released_once_and_leaves_no_revision_if_it_never_ran() {
     };
     f.update(Update, depend);
     f.update(Update, force);
-    assert_eq!(f.store.held_services().count(), 1);
+    assert_eq!(f.store.waiting_services().count(), 1);
     f.update(Update, |s| s.auto_rebalance = true);
     assert_eq!(revisions(&f), [1, 2]);
     f.update(Update, force);
@@ -70,16 +70,16 @@ fn a_held_spec_is_released_once_and_leaves_no_revision_if_it_never_ran() {
     );
 
     let version = f.service().spec_version;
-    f.assert_refused(release(version - 1), "no longer held");
+    f.assert_refused(release(version - 1), "no longer waits");
     f.must_apply(release(version));
-    assert_eq!(f.store.held_services().count(), 0);
-    f.assert_refused(release(version), "no longer held");
+    assert_eq!(f.store.waiting_services().count(), 0);
+    f.assert_refused(release(version), "no longer waits");
     f.update(Update, force);
     assert_eq!(revisions(&f), [1, 3, 4]);
 }
 
 #[test]
-fn a_superseded_hold_keeps_the_credentials_of_the_spec_that_runs() {
+fn a_superseded_wait_keeps_the_credentials_of_the_spec_that_runs() {
     let auth = |text: &str| Some(model::service::RegistryAuth(text.into()));
     let format = since::OWN_CREDENTIALS;
     for (format, kept) in [(format, "running"), (format - 1, "held")] {
@@ -205,7 +205,7 @@ fn a_scheduled_job_waits_for_its_dependencies_only_during_a_run() {
     let mut f = scheduled();
     let waits = |f: &Fixture| {
         (
-            f.service().hold.is_some(),
+            f.service().dependency_wait.is_some(),
             f.service().update_status.is_some(),
         )
     };
@@ -221,7 +221,7 @@ fn a_scheduled_job_waits_for_its_dependencies_only_during_a_run() {
     f.must_apply(in_state(&f, RunState::TimedOut));
     assert_eq!(waits(&f), (false, false));
     f.update(Update, force);
-    assert!(f.service().job != run && f.service().hold.is_some());
+    assert!(f.service().job != run && f.service().dependency_wait.is_some());
 }
 
 #[test]

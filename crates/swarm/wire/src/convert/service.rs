@@ -6,7 +6,7 @@ use crate::DecodeError;
 use crate::error::need;
 use crate::pb::objects as pb;
 use model::canary::Canary;
-use model::dependency::{Dependency, Hold};
+use model::dependency::{Dependency, DependencyWait};
 use model::service::{
     EndpointSpec, HostWait, JobStatus, Mode, RegistryAuth, Revision, RevisionCause,
 };
@@ -74,7 +74,7 @@ impl Wire<pb::Service> for Service {
             job: self.job.to_wire(),
             schedule_status: OmitDefault.write(&self.schedule_status),
             endpoint: OmitDefault.write(&self.endpoint),
-            hold: self.hold.to_wire(),
+            hold: self.dependency_wait.to_wire(),
             canary: self.canary.to_wire(),
             handover: OmitDefault.write(&self.handover),
         }
@@ -95,7 +95,7 @@ impl Wire<pb::Service> for Service {
             job: Wire::from_wire(service.job)?,
             schedule_status: OmitDefault.read(service.schedule_status)?,
             endpoint: OmitDefault.read(service.endpoint)?,
-            hold: Wire::from_wire(service.hold)?,
+            dependency_wait: Wire::from_wire(service.hold)?,
             canary: Wire::from_wire(service.canary)?,
             handover: OmitDefault.read(service.handover)?,
         })
@@ -162,7 +162,7 @@ impl Wire<pb::HostWait> for HostWait {
     }
 }
 
-impl Wire<pb::Hold> for Hold {
+impl Wire<pb::Hold> for DependencyWait {
     fn to_wire(&self) -> pb::Hold {
         let meanwhile = self.meanwhile.as_ref();
         pb::Hold {
@@ -172,6 +172,6 @@ impl Wire<pb::Hold> for Hold {
     }
     fn from_wire(hold: pb::Hold) -> Result<Self, DecodeError> {
         let meanwhile = Option::from_wire(hold.meanwhile)?.map(|spec| (spec, hold.spec_version));
-        Ok(Hold { meanwhile })
+        Ok(DependencyWait { meanwhile })
     }
 }

@@ -315,7 +315,7 @@ impl Watch {
         match status.state.as_str() {
             "updating" => {
                 self.rollback = false;
-                if status.is_held() {
+                if status.awaits_dependency() {
                     self.show(session, "depends on", message)?;
                 }
             }

@@ -248,10 +248,10 @@ impl Member {
             }
         }
         let status = snapshot.service.update_status.clone().unwrap_or_default();
-        let is_held = status.is_held();
+        let awaits_dependency = status.awaits_dependency();
         if lasts(
             &mut self.paused_since,
-            is_held && status.state == "paused",
+            awaits_dependency && status.state == "paused",
             STALE_PATIENCE,
         ) {
             return match status.waits_for() == Some(Reason::DependencyPromotion) {
@@ -263,7 +263,7 @@ impl Member {
             let text = "canaries are healthy: run 'service promote' or 'service rollback'";
             return Ok(State::Done(text));
         }
-        if is_held {
+        if awaits_dependency {
             return Ok(State::Held(status.message));
         }
         if is_complete(&snapshot)? {

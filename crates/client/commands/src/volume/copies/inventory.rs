@@ -8,7 +8,7 @@ use api_types::volume_backup::Backup;
 use console::table::short_id;
 use std::cmp::Reverse;
 
-/// What precedes the part of a retired volume's name that tells it from the others.
+/// What precedes the part of a retired copy's name that tells it from the others.
 pub(super) const RETIRED: &str = ".retired-";
 /// What the name of a backup begins with.
 pub(super) const BACKUP: &str = "backup:";
@@ -65,7 +65,7 @@ pub(super) fn is_up(status: &str) -> bool {
     matches!(status, "ready" | "drain" | "pause")
 }
 
-/// The name under which `volume copies` lists the retired volume `name`. `place` is what the list calls its host.
+/// The name under which `volume copies` lists the retired copy `name`. `place` is what the list calls its host.
 pub(super) fn retired_id(place: &str, name: &str) -> String {
     let suffix = name.rsplit_once(RETIRED).map_or(name, |(_, suffix)| suffix);
     format!("{place}:{suffix}")

@@ -16,11 +16,11 @@ pub(super) enum Operation {
     FailOver,
     /// The copy already has the volume's name on its host, so it only needs the claim.
     Claim,
-    /// The copy is the retired volume `name`.
+    /// The copy is the retired copy `name`.
     Reinstate {
         name: String,
     },
-    /// The backup first becomes a retired volume.
+    /// The backup first becomes a retired copy.
     Restore {
         id: String,
     },

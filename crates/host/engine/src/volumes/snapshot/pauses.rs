@@ -4,7 +4,7 @@ use crate::contents::FilesError;
 use crate::engine::Engine;
 use isolation::lock;
 use model::doctor::Problem;
-use sandbox::HoldEnd;
+use sandbox::FreezeEnd;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -37,8 +37,8 @@ pub(super) fn interrupted() -> FilesError {
 }
 
 /// The error for writers that could not be paused.
-pub(super) fn never_still(end: HoldEnd, limit: Duration) -> FilesError {
-    if end == HoldEnd::Stopped {
+pub(super) fn never_still(end: FreezeEnd, limit: Duration) -> FilesError {
+    if end == FreezeEnd::Stopped {
         return interrupted();
     }
     FilesError::Conflict(format!(

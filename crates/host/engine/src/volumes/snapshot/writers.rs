@@ -100,7 +100,7 @@ pub(super) struct Probes(Vec<Arc<Container>>);
 impl Probes {
     pub(super) fn suspend(containers: Vec<Arc<Container>>) -> Probes {
         for container in &containers {
-            container.holds.send_modify(|count| *count += 1);
+            container.timed_freezes.send_modify(|count| *count += 1);
         }
         Probes(containers)
     }
@@ -109,7 +109,7 @@ impl Probes {
 impl Drop for Probes {
     fn drop(&mut self) {
         for container in &self.0 {
-            container.holds.send_modify(|count| *count -= 1);
+            container.timed_freezes.send_modify(|count| *count -= 1);
         }
     }
 }

@@ -246,7 +246,7 @@ impl Engine {
         installed
     }
 
-    /// Turns each volume of a copy, even of a damaged one, into a retired volume. A copy that was never complete is deleted.
+    /// Turns each volume of a copy, even of a damaged one, into a retired copy. A copy that was never complete is deleted.
     ///
     /// # Errors
     /// When its record or listing is damaged, a name is taken, or on an I/O error. It can be repeated.

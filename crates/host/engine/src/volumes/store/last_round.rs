@@ -122,7 +122,7 @@ impl LastStreamedRound {
 }
 
 impl Engine {
-    /// Deletes a retired volume if it is unused, and has not changed since its last round. Returns whether it was deleted. This
+    /// Deletes a retired copy if it is unused, and has not changed since its last round. Returns whether it was deleted. This
     /// blocks.
     ///
     /// # Errors
@@ -182,7 +182,7 @@ impl Engine {
         if recorded != fingerprint(&File::open(directory.join("_data"))?)? {
             tracing::info!(
                 volume = name,
-                "a retired copy may have changed since it was left, so it stays"
+                "an old copy may have changed since it was left, so it stays"
             );
             forget(&directory);
             return Ok(false);
@@ -190,7 +190,7 @@ impl Engine {
         self.remove_superseded(name, &proof)
     }
 
-    /// Deletes a retired volume if it is unused, and a synchronous standby copy has all its data. `standby_of` gets the name
+    /// Deletes a retired copy if it is unused, and a synchronous standby copy has all its data. `standby_of` gets the name
     /// that the volume had, and returns the ID of that standby copy. Returns whether the volume was deleted. This blocks.
     ///
     /// # Errors
@@ -218,7 +218,7 @@ impl Engine {
         fs::remove_file(proof).map(|()| false)
     }
 
-    /// The name that the retired volume `name` had before. Returns `None` if it is not retired, is in use, or has a mark.
+    /// The name that the retired copy `name` had before. Returns `None` if it is not retired, is in use, or has a mark.
     fn retired_from(&self, name: &str) -> io::Result<Option<String>> {
         let entry = lock(&self.0.volumes.index).unused(name).ok();
         match entry.and_then(|it| it.volume.labels.get(RETIRED_LABEL).cloned()) {
@@ -240,7 +240,7 @@ impl Engine {
         self.0.trash.notify_one();
         tracing::info!(
             volume = name,
-            "removed a retired copy that has no write of its own"
+            "removed an old copy that has no write of its own"
         );
         Ok(true)
     }

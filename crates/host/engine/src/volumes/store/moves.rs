@@ -259,7 +259,7 @@ impl Store {
         Ok(volume)
     }
 
-    /// Makes retired volumes of the sealed copies with this name.
+    /// Makes retired copies of the sealed copies with this name.
     pub(crate) fn retire_sealed(&self, name: &str) -> io::Result<()> {
         check_name(name).map_err(io::Error::other)?;
         let copies = self.paths.incoming().join(name);
@@ -275,7 +275,7 @@ impl Store {
         Ok(())
     }
 
-    /// Makes a retired volume of one sealed copy, and returns its name.
+    /// Makes a retired copy of one sealed copy, and returns its name.
     fn retire_copy(
         &self,
         index: &mut Index,
@@ -399,7 +399,7 @@ impl Engine {
     /// Makes the sealed copy of the move `id`, if there is one, the volume `name` with the mark `id`.
     ///
     /// # Errors
-    /// When the name is taken, or on an I/O error. A damaged copy fails once, and becomes a retired volume.
+    /// When the name is taken, or on an I/O error. A damaged copy fails once, and becomes a retired copy.
     pub fn install_copy(&self, id: &str, name: &str) -> io::Result<()> {
         let store = &self.0.volumes;
         let sealed = store.sealed_copy(id, name)?;
@@ -439,7 +439,7 @@ impl Engine {
     }
 
     /// Renames the volume to `retired` and removes its mark, if it has this one. Returns whether `retired` exists.
-    /// A sealed copy with that mark becomes a retired volume too, under a name of its own.
+    /// A sealed copy with that mark becomes a retired copy too, under a name of its own.
     ///
     /// # Errors
     /// When that name is taken, or on an I/O error.

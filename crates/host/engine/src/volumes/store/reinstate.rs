@@ -16,7 +16,7 @@ use std::time::Duration;
 const RELEASE_WAIT: Duration = Duration::from_secs(3);
 
 impl Engine {
-    /// Renames the retired volume `copy` to `name`, with the mark and the chain in `how`. Returns the new name of the volume
+    /// Renames the retired copy `copy` to `name`, with the mark and the chain in `how`. Returns the new name of the volume
     /// that had that name, if there was one.
     ///
     /// # Errors

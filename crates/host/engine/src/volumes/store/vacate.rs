@@ -31,7 +31,7 @@ impl Engine {
         self.vacate(name, false).map(drop)
     }
 
-    /// As [`Engine::make_vacant`], and returns the name of the retired volume. `is_same_volume` says that other data of the
+    /// As [`Engine::make_vacant`], and returns the name of the retired copy. `is_same_volume` says that other data of the
     /// same volume takes its place, so its stopped containers should get that data, and do not prevent the retirement.
     pub(super) fn vacate(&self, name: &str, is_same_volume: bool) -> io::Result<Option<String>> {
         let store = &self.0.volumes;

@@ -2,7 +2,7 @@
 
 use super::super::{DataPlane, Settings};
 use super::facts::Facts;
-use crate::Holder;
+use crate::SocketKeeper;
 use crate::kernel::{Links, Mac, Namespace, Veth, sysctl};
 use crate::local::{self, AddressPool, LocalNetworks, NetworkDefaults};
 use futures_util::FutureExt as _;
@@ -35,18 +35,18 @@ pub(super) struct Switch {
 pub(super) struct Host {
     namespace: Namespace,
     number: u8,
-    held: Arc<FakeHolder>,
+    held: Arc<FakeKeeper>,
 }
 
 /// Sockets that outlive the host's daemons.
 #[derive(Default)]
-struct FakeHolder {
+struct FakeKeeper {
     sockets: Mutex<BTreeMap<String, OwnedFd>>,
-    /// Whether the holder fails to return the sockets.
+    /// Whether the keeper fails to return the sockets.
     fails: AtomicBool,
 }
 
-impl Holder for FakeHolder {
+impl SocketKeeper for FakeKeeper {
     fn keep<'a>(&'a self, name: &'a str, socket: BorrowedFd<'a>) -> BoxFuture<'a, io::Result<()>> {
         let socket = socket.try_clone_to_owned().unwrap();
         self.sockets.lock().unwrap().insert(name.to_owned(), socket);
@@ -184,7 +184,7 @@ impl Host {
             dir: self.dir(),
             node: format!("node{}", self.number).into(),
             tunnel: Arc::new(move || Some(tunnel)),
-            holder: Some(Arc::clone(&self.held) as Arc<dyn Holder>),
+            keeper: Some(Arc::clone(&self.held) as Arc<dyn SocketKeeper>),
         };
         let runtime = Handle::current();
         let open = move || runtime.block_on(DataPlane::open(settings));

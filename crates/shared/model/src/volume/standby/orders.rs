@@ -81,9 +81,9 @@ pub struct Orders {
     pub revoke: Vec<String>,
     /// Its copies that were dropped while their primary was intact.
     pub delete: Vec<StandbyId>,
-    /// Its copies that no claim knows. They may be the last, so they become retired volumes.
+    /// Its copies that no claim knows. They may be the last, so they become retired copies.
     pub retire: Vec<StandbyId>,
-    /// The node's retired volumes whose data it has got back as a standby. It deletes each one that has not changed
+    /// The node's retired copies whose data it has got back as a standby. It deletes each one that has not changed
     /// since its last round.
     pub superseded: Vec<String>,
     /// The node's retired copies of volumes of which it is now a standby in step. It compares each with the standby

@@ -297,7 +297,7 @@ fn promote(context: &RequestContext<'_>, stack: &Stack) -> Result<Vec<Change>, R
     let (name, mut changes) = (&stack.name, Vec::new());
     for service in context.view.services_in(name) {
         // One that waits for another's promotion has started no canaries yet.
-        if service.canary.is_some() && service.hold.is_none() {
+        if service.canary.is_some() && service.dependency_wait.is_none() {
             changes.extend(services::promote(context, service.id.clone(), service.meta.version)?.0);
         }
     }

@@ -73,7 +73,7 @@ pub(super) struct Places<'a> {
 }
 
 /// The runs of which one must end before another can begin.
-pub(super) struct Holders<'a> {
+pub(super) struct Occupants<'a> {
     /// Whether these runs fill the user's share of places. Otherwise they fill the node's limit.
     pub(super) are_own: bool,
     /// One volume of each of these runs.
@@ -142,7 +142,7 @@ impl<'a> Places<'a> {
     }
 
     /// The runs that keep a backup or a check of this volume from beginning, if it has no place.
-    pub(super) fn holders(&self, claim: &Claim, is_check: bool) -> Option<Holders<'a>> {
+    pub(super) fn occupants(&self, claim: &Claim, is_check: bool) -> Option<Occupants<'a>> {
         let (places, owner) = (self.taken.get(&claim.node)?, self.owner(claim));
         LIMITS.into_iter().find_map(|limit| {
             let are_own = limit.is_per_user;
@@ -153,7 +153,7 @@ impl<'a> Places<'a> {
                 true => place.volumes.get(&owner).copied(),
                 false => place.volumes.values().next().copied(),
             }));
-            (volumes.len() >= limit.places).then_some(Holders { are_own, volumes })
+            (volumes.len() >= limit.places).then_some(Occupants { are_own, volumes })
         })
     }
 

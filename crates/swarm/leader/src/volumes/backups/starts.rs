@@ -226,7 +226,8 @@ pub(super) fn begin(
         {
             continue;
         }
-        let has_turn = !begun.contains(&claim.volume) && places.holders(claim, is_check).is_none();
+        let has_turn =
+            !begun.contains(&claim.volume) && places.occupants(claim, is_check).is_none();
         if !has_turn || waiting.contains(&claim.volume) || delay(view, claim).is_some() {
             continue;
         }

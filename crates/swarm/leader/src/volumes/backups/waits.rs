@@ -1,7 +1,7 @@
 //! Tells a client what its request for a backup or a check waits for.
 
 use super::has_work;
-use super::places::{Holders, Places};
+use super::places::{Occupants, Places};
 use super::starts::{check_obstacle, is_requested, obstacle};
 use model::volume::backup::Wait;
 use model::{Claim, Intent, Timestamp};
@@ -44,7 +44,7 @@ fn reason(
     if let Some(why) = own {
         return Some((why, Vec::new()));
     }
-    if let Some(Holders { are_own, volumes }) = places.holders(claim, is_check) {
+    if let Some(Occupants { are_own, volumes }) = places.occupants(claim, is_check) {
         let (host, what) = (&claim.host, if is_check { "checks" } else { "backups" });
         let reason = match are_own {
             true => format!("this user's places for {what} on {host} are taken"),

@@ -166,7 +166,7 @@ fn is_spared_by_update(view: &Store, task: &Task, node: &Node) -> bool {
             state,
             Some(UpdateState::Paused | UpdateState::RollbackPaused)
         ) && service.canary.is_none()
-            && service.hold.is_none()
+            && service.dependency_wait.is_none()
             && orchestrator::dirty::is_dirty(service, task, Some(node))
     })
 }

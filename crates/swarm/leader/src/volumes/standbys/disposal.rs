@@ -86,7 +86,7 @@ impl Coordinator {
         }
     }
 
-    /// The retired volumes that a member has handed over to the present primary, once it has their data back as a standby.
+    /// The retired copies that a member has handed over to the present primary, once it has their data back as a standby.
     pub(super) fn superseded(
         &self,
         view: &Store,
@@ -115,7 +115,7 @@ impl Coordinator {
         group.claims.iter().filter_map(name).collect()
     }
 
-    /// The retired volumes that a member in step may compare with its standby copy, which has the primary's data. The copy
+    /// The retired copies that a member in step may compare with its standby copy, which has the primary's data. The copy
     /// that the last move has left is excluded unless that move went to a standby, so that an operator can still undo the move.
     pub(super) fn comparable(
         &self,

@@ -33,7 +33,7 @@ pub(crate) fn specs_digest(state: &Snapshot) -> u64 {
             service.id.as_str(),
             service.spec_version,
             update,
-            service.hold.is_some(),
+            service.dependency_wait.is_some(),
         )
             .hash(&mut hasher);
     }

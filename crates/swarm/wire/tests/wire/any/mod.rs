@@ -28,7 +28,7 @@ pub use users::{user_write, users};
 use model::canary::Canary;
 use model::change::RequestId;
 use model::cluster::{JoinSecret, LabelledToken, NetworkDefaults, RootCa};
-use model::dependency::{Condition, Dependency, Hold};
+use model::dependency::{Condition, Dependency, DependencyWait};
 use model::handover::Handover;
 use model::secret_or_config::SecretOrConfigData;
 use model::service::{
@@ -392,7 +392,7 @@ pub fn service() -> BoxedStrategy<Service> {
     )
         .prop_map(
             |(id, meta, spec, previous, spec_version, update_status, rest)| {
-                let (history, (job, schedule_status), endpoint, hold, canary) = rest;
+                let (history, (job, schedule_status), endpoint, wait, canary) = rest;
                 let spec = Arc::new(spec);
                 let previous_spec = previous.map(Arc::new);
                 let share = |(mut revision, share): (Revision, u8)| {
@@ -414,7 +414,7 @@ pub fn service() -> BoxedStrategy<Service> {
                     job,
                     endpoint,
                     schedule_status,
-                    hold: hold.map(|meanwhile| Hold { meanwhile }),
+                    dependency_wait: wait.map(|meanwhile| DependencyWait { meanwhile }),
                     canary: canary.map(|(stable, (stable_version, since))| Canary {
                         stable,
                         stable_version,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::common::{Host, cgroup_directories, exec_shell};
-use sandbox::{ContainerSpec, Hold, HoldEnd};
+use sandbox::{ContainerSpec, FreezeEnd, TimedFreeze};
 use test_support::{eventually, in_time};
 
 /// Longer than any test.
@@ -29,23 +29,25 @@ async fn started() -> (Host, [ContainerSpec; 2]) {
     (host, specs)
 }
 
-pub(crate) async fn frozen(host: &Host, specs: &[ContainerSpec]) -> Hold {
+pub(crate) async fn frozen(host: &Host, specs: &[ContainerSpec]) -> TimedFreeze {
     let ids = Vec::from_iter(specs.iter().map(|it| it.id.clone()));
-    let hold = host.supervisor.hold_of(&ids, LONG);
-    assert_eq!(in_time("the freeze", hold.freeze()).await, Ok(None));
+    let timed = host.supervisor.timed_freeze(&ids, LONG);
+    assert_eq!(in_time("the freeze", timed.freeze()).await, Ok(None));
     assert!(specs.iter().all(is_frozen));
-    hold
+    timed
 }
 
 #[tokio::test]
-async fn a_hold_ends_at_its_deadline_at_a_kill_and_with_its_daemon() {
+async fn a_timed_freeze_ends_at_its_deadline_at_a_kill_and_with_its_daemon() {
     let (mut host, specs) = started().await;
     let [a, b] = &specs;
     let short = Duration::from_millis(50);
-    let hold = host.supervisor.hold_of(std::slice::from_ref(&a.id), short);
-    in_time("the freeze", hold.freeze()).await.unwrap();
+    let timed = host
+        .supervisor
+        .timed_freeze(std::slice::from_ref(&a.id), short);
+    in_time("the freeze", timed.freeze()).await.unwrap();
     eventually("the deadline", || !is_frozen(a)).await;
-    assert_eq!(hold.release().await, Ok(HoldEnd::Deadline));
+    assert_eq!(timed.release().await, Ok(FreezeEnd::Deadline));
 
     drop(frozen(&host, &specs).await);
     eventually("the drop", || !specs.iter().any(is_frozen)).await;
@@ -61,15 +63,15 @@ async fn a_hold_ends_at_its_deadline_at_a_kill_and_with_its_daemon() {
     drop(client);
     eventually("the hangup", || !is_frozen(a)).await;
 
-    let hold = frozen(&host, &specs).await;
+    let timed = frozen(&host, &specs).await;
     host.supervisor.kill_all(&a.id).await.unwrap();
     assert!(!is_frozen(b));
-    assert_eq!(hold.release().await, Ok(HoldEnd::Stopped));
+    assert_eq!(timed.release().await, Ok(FreezeEnd::Stopped));
     assert_eq!(host.exit(&a.id).await.exit_code, 137);
 }
 
 #[tokio::test]
-async fn pauses_and_execs_wait_for_the_end_of_all_holds() {
+async fn pauses_and_execs_wait_for_the_end_of_all_timed_freezes() {
     let (host, specs) = started().await;
     let ([a, b], supervisor) = (&specs, &host.supervisor);
     supervisor.freeze(&a.id).await.unwrap();
@@ -84,9 +86,9 @@ async fn pauses_and_execs_wait_for_the_end_of_all_holds() {
     supervisor.thaw(&a.id).await.unwrap();
     supervisor.freeze(&b.id).await.unwrap();
     let release = async {
-        assert_eq!(first.release().await, Ok(HoldEnd::Released));
+        assert_eq!(first.release().await, Ok(FreezeEnd::Released));
         assert!(is_frozen(a));
-        assert_eq!(second.release().await, Ok(HoldEnd::Released));
+        assert_eq!(second.release().await, Ok(FreezeEnd::Released));
     };
     let both = async { tokio::join!(supervisor.exec(&a.id, exec_shell("exit 7")), release) };
     assert_eq!(in_time("the exec", both).await.0.unwrap().exit_code, 7);

@@ -7,11 +7,11 @@ use super::error::{ClientError, unexpected};
 use super::freezing::FREEZE_POLL;
 use super::link::Link;
 use crate::protocol::{Reply, Request};
-use crate::state::HoldEnd;
+use crate::state::FreezeEnd;
 
 /// Containers that are frozen together. Dropping it thaws them, except those that are paused.
 #[derive(Debug)]
-pub struct Hold {
+pub struct TimedFreeze {
     parts: Vec<Part>,
     limit: Duration,
 }
@@ -25,8 +25,8 @@ struct Part {
 }
 
 impl Supervisor {
-    /// Describes a hold of at most `limit`, which begins with [`Hold::freeze`].
-    pub fn hold_of(&self, ids: &[String], limit: Duration) -> Hold {
+    /// Describes a timed freeze of at most `limit`, which begins with [`TimedFreeze::freeze`].
+    pub fn timed_freeze(&self, ids: &[String], limit: Duration) -> TimedFreeze {
         let mut parts = Vec::<Part>::new();
         for id in ids {
             let link = self.link_of(id);
@@ -40,14 +40,14 @@ impl Supervisor {
                 }),
             }
         }
-        Hold { parts, limit }
+        TimedFreeze { parts, limit }
     }
 }
 
-impl Hold {
-    /// Returns `None` once all processes are frozen, or else why the hold ended before that. A process that does not freeze
+impl TimedFreeze {
+    /// Returns `None` once all processes are frozen, or else why the timed freeze ended before that. A process that does not freeze
     /// keeps no other from doing so.
-    pub async fn freeze(&self) -> Result<Option<HoldEnd>, ClientError> {
+    pub async fn freeze(&self) -> Result<Option<FreezeEnd>, ClientError> {
         loop {
             let mut is_still = true;
             for part in &self.parts {
@@ -70,21 +70,21 @@ impl Hold {
         }
     }
 
-    /// Thaws the containers. Only [`HoldEnd::Released`] means that none has run since [`Hold::freeze`].
-    pub async fn release(mut self) -> Result<HoldEnd, ClientError> {
+    /// Thaws the containers. Only [`FreezeEnd::Released`] means that none has run since [`TimedFreeze::freeze`].
+    pub async fn release(mut self) -> Result<FreezeEnd, ClientError> {
         while let Some(part) = self.parts.last() {
             let request = Request::Release { hold: part.hold };
             match part.link.request(request).await? {
-                Ok(Reply::HoldEnded(HoldEnd::Released)) => drop(self.parts.pop()),
+                Ok(Reply::HoldEnded(FreezeEnd::Released)) => drop(self.parts.pop()),
                 Ok(Reply::HoldEnded(end)) => return Ok(end),
                 other => return Err(unexpected(other)),
             }
         }
-        Ok(HoldEnd::Released)
+        Ok(FreezeEnd::Released)
     }
 }
 
-impl Drop for Hold {
+impl Drop for TimedFreeze {
     fn drop(&mut self) {
         for Part { link, hold, .. } in &self.parts {
             link.send_and_forget(Request::Release { hold: *hold });

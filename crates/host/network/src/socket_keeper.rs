@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 
 /// Holds copies of sockets while no daemon is running.
-pub trait Holder: Send + Sync + 'static {
+pub trait SocketKeeper: Send + Sync + 'static {
     /// Holds a copy under a name.
     fn keep<'a>(&'a self, name: &'a str, socket: BorrowedFd<'a>) -> BoxFuture<'a, io::Result<()>>;
     /// Returns copies of all held sockets.
