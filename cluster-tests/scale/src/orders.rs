@@ -43,7 +43,7 @@ async fn images(connector: &Connector, leader: &str) -> Result<(), Status> {
 /// A simulated host serves no volumes, and has none.
 async fn volumes(connector: &Connector, leader: &str) -> Result<(), Status> {
     let (_report, reported) = watch::channel(Report::default());
-    let mut messages = (connector.report_volumes(leader, reported, Orders::default())).await?;
+    let mut messages = (connector.report_volumes(leader, reported)).await?;
     while messages.try_next().await?.is_some() {}
     Ok(())
 }
