@@ -124,7 +124,7 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
         reader.sh(&format!("{edited}; {deploy} --keep conf"))?;
         has(&exec("cat /data/acme.json; echo $KEY")?, "certificate\nnew")?;
         let reverted = format!("cd clone; git checkout -q HEAD .env; {deploy} --keep conf");
-        has(&refusal(&reverted)?, "(its ./.env has another value)")
+        has(&refusal(&reverted)?, "(./.env has another value)")
     })?;
     cluster.take_down()
 }

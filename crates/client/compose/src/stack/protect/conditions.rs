@@ -20,7 +20,7 @@ impl<'a> Work<'a> {
         spec: &ServiceSpec,
         condition: Condition,
         has_it: bool,
-        (what, way): (String, String),
+        (what, remedy): (String, String),
     ) {
         let name = format!("{}:{}", key_of(self.project, spec), condition.name());
         let is_accepted = has_it
@@ -31,7 +31,7 @@ impl<'a> Work<'a> {
             true => self.conditions.push((spec.name.clone(), condition)),
             false => {
                 let what = format!("service {} {what}", spec.name);
-                self.losses.push(Loss::named(what, vec![way], name));
+                self.losses.push(Loss::named(what, vec![remedy], name));
             }
         }
     }

@@ -157,7 +157,7 @@ fn tie_to_one_host(work: &mut Work<'_>, stack: &mut Stack, layout: Layout, ties:
             let what = format!(
                 "would share {shared} only with the tasks of {other} that happen to run on its host"
             );
-            let way = "let them talk over the network, or keep one replica of each on one host";
+            let remedy = "let them talk over the network, or keep one replica of each on one host";
             let has_it = specs.iter().all(|spec| {
                 let is_same = |old: &ServiceSpec| {
                     old.mode == spec.mode && shares_host(old) == shares_host(spec)
@@ -168,7 +168,7 @@ fn tie_to_one_host(work: &mut Work<'_>, stack: &mut Stack, layout: Layout, ties:
                 specs[0],
                 Condition::SharedSocket,
                 has_it,
-                (what, way.into()),
+                (what, remedy.into()),
             );
         }
     }

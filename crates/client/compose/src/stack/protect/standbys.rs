@@ -110,13 +110,13 @@ fn is_claimable(work: &mut Work<'_>, spec: &ServiceSpec, mount: &Mount) -> bool 
             "has volume {}, which binds a directory of its host whatever its type says, and is not protected",
             mount.source
         );
-        let way = format!(
+        let remedy = format!(
             "if each host mounts the same share there, write `{SHARED_MOUNTS_LABEL}: {}` below deploy.labels",
             mount.target
         );
         let running = work.protected(spec).map_or(&[][..], mounts);
         let has_it = running.iter().any(|it| it.source == mount.source);
-        work.ask(spec, Condition::HostDirectory, has_it, (what, way));
+        work.ask(spec, Condition::HostDirectory, has_it, (what, remedy));
         return false;
     }
     let is_shared = !mount.source.contains(".Task.Slot");

@@ -118,7 +118,7 @@ fn how_to_convert(spec: &ServiceSpec) -> String {
 
 fn ask(work: &mut Work<'_>, spec: &ServiceSpec, Unsaved { store, age }: Unsaved) {
     let flags = "give it `--appendonly yes --appendfsync always`";
-    let way = match store {
+    let remedy = match store {
         Store::Redis if program_of(spec).is_some_and(|it| it.appends()) => {
             "give it `--appendfsync always`".into()
         }
@@ -144,7 +144,7 @@ fn ask(work: &mut Work<'_>, spec: &ServiceSpec, Unsaved { store, age }: Unsaved)
     let has_it = running
         .and_then(|it| it.unsaved())
         .is_some_and(|it| it.age >= age);
-    work.ask(spec, Condition::UnsavedWrites, has_it, (what, way));
+    work.ask(spec, Condition::UnsavedWrites, has_it, (what, remedy));
 }
 
 /// The loss of a Redis that would ignore its dump from now on, and that we cannot convert.
@@ -156,9 +156,9 @@ fn unconverted(work: &Work<'_>, spec: &ServiceSpec) -> Option<Loss> {
             "service {} would start from an append-only file, and ignore the keys in its dump",
             spec.name
         );
-        let way = format!("first {}, and then accept this", how_to_convert(spec));
+        let remedy = format!("first {}, and then accept this", how_to_convert(spec));
         let name = format!("{}:dump", key_of(work.project, spec));
-        Loss::named(what, vec![way], name)
+        Loss::named(what, vec![remedy], name)
     })
 }
 

@@ -70,8 +70,8 @@ fn ask_about_image(work: &mut Work<'_>, spec: &ServiceSpec) {
             "has the image {}, which could not be read, so the volumes that it declares would not be protected",
             spec.labels.get(IMAGE).map_or("", String::as_str)
         );
-        let way = "correct its name, log in, or deploy again once its registry answers";
-        work.ask(spec, condition, false, (what, way.into()));
+        let remedy = "correct its name, log in, or deploy again once its registry answers";
+        work.ask(spec, condition, false, (what, remedy.into()));
     }
 }
 

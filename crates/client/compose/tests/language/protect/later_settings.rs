@@ -30,9 +30,12 @@ fn a_fresh_clone_keeps_the_variables_or_is_refused() {
     let refusal = swarm.deploy(WEB, "").unwrap_err();
     has(
         &refusal,
-        "has BIND, KEY, PASSED from ./.env, which this deploy lacks: keep what the swarm has with `--keep ./.env`",
+        "BIND, KEY, PASSED are not set; the last deploy read them from ./.env: keep what the swarm has with `--keep ./.env`",
     );
-    has(&refusal, "has TOKEN from ./web.env");
+    has(
+        &refusal,
+        "TOKEN is not set; the last deploy read it from ./web.env",
+    );
     has(&refusal, "would open its port 127.0.0.1:8000 as *:8000");
     for _ in 0..2 {
         swarm.deploy(WEB, "--keep=.env --keep=web.env").unwrap();

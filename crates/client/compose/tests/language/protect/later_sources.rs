@@ -76,7 +76,7 @@ fn a_variable_follows_its_env_file_only_to_a_new_and_missing_one_of_its_service(
             let mut swarm = deployed(&[had, "!b.env=B=1"], before, "");
             swarm.check_out(&Vec::from_iter((!has.is_empty()).then_some(has)));
             let refusal = swarm.deploy(&after, "").err().unwrap_or_default();
-            (refusal.contains("has KEY from") != is_lost).then(|| format!("{after}: {refusal}"))
+            (refusal.contains("KEY is not set") != is_lost).then(|| format!("{after}: {refusal}"))
         },
     );
 }
@@ -175,7 +175,7 @@ fn the_order_of_the_files_of_variables_does_not_concern_an_env_file() {
     let mut swarm = Swarm::with(&[]);
     with_files(&mut swarm, "a.env=KEY=1 b.env=KEY=2", &services).unwrap();
     let refusal = with_files(&mut swarm, "b.env=KEY=3 a.env=KEY=1", &services).unwrap_err();
-    has(&refusal, "(its ./a.env has another value)");
+    has(&refusal, "is not set as before (./a.env has another value)");
     assert_eq!(refusal.lines().count(), 1, "{refusal}");
 }
 
@@ -235,7 +235,7 @@ fn a_value_that_no_service_shows_is_set_again_or_accepted() {
     swarm.check_out(&["!.env=WORD=w"]);
     has(
         &swarm.deploy(web, "--keep=.env").unwrap_err(),
-        "lacks: set that again; or accept that with `--accept WAIT`",
+        "from ./.env: set it again; or accept that with `--accept WAIT`",
     );
     swarm.deploy(web, "--accept=.env").unwrap();
 }

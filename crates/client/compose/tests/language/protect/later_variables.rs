@@ -4,7 +4,7 @@ use super::has;
 use super::swarm::Swarm;
 
 const WEB: &str = r#"web: {image: i, environment: ["KEY=${KEY:-changeme}"]}"#;
-const LOST: &str = "which this deploy lacks";
+const LOST: &str = "; the last deploy read ";
 
 fn key(swarm: &Swarm) -> String {
     let containers = swarm.spec("web").task_template.container_spec.iter();
@@ -269,7 +269,7 @@ fn included_projects_do_not_get_each_others_values() {
         swarm.check_out(&[&p, &q, first]);
         has(
             &swarm.deploy(services, "--keep=q/.env").unwrap_err(),
-            "KEY from ./q/.env",
+            "read it from ./q/.env",
         );
     }
 }
@@ -307,6 +307,6 @@ fn no_value_is_cut_out_of_another_text_than_the_recorded_one() {
     let refusal = swarm.deploy(&url("?ssl"), "--keep=.env").unwrap_err();
     has(
         &refusal,
-        "has PW from ./.env, which this deploy lacks: set that again",
+        "PW is not set; the last deploy read it from ./.env: set it again",
     );
 }

@@ -155,11 +155,11 @@ impl Binds<'_, '_> {
             let what = format!(
                 "the volume of {shown} would start without the files that Git does not track ({named})"
             );
-            let ways = vec![
+            let remedies = vec![
                 bring,
                 format!("for read-only settings, add `--upload {word}`"),
             ];
-            (self.work.losses).push(Loss::named(what, ways, shown.clone()));
+            (self.work.losses).push(Loss::named(what, remedies, shown.clone()));
         } else if had_git && !has_git && !is_kept {
             return Err(format!(
                 "it has new files ({named}), and without Git nothing tells settings from data: include them with `{}`; or leave them out with `{}`",

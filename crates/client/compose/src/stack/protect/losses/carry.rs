@@ -93,7 +93,7 @@ pub(super) fn writers(running: &[Use], replacements: &[&Replacement<'_>]) -> Vec
 }
 
 /// How to copy the data of all `replacements`, which lead to one volume.
-pub(super) fn way(
+pub(super) fn remedy(
     work: &Work<'_>,
     running: &[Use],
     replacements: &[&Replacement<'_>],

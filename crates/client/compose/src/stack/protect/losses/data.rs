@@ -393,9 +393,9 @@ impl<'a> Sides<'a> {
             (_, true) => Target::InUse,
             _ => Target::New,
         };
-        let way = match carry::way(self.work, self.running(), replacements, target) {
-            Some(way) if target == Target::New => way,
-            Some(way) => format!("{way}, and {confirm}"),
+        let remedy = match carry::remedy(self.work, self.running(), replacements, target) {
+            Some(remedy) if target == Target::New => remedy,
+            Some(remedy) => format!("{remedy}, and {confirm}"),
             None if to.volume().is_some() => format!("copy it to {}, and {confirm}", described(to)),
             None => "mount a named volume there".into(),
         };
@@ -416,7 +416,7 @@ impl<'a> Sides<'a> {
                 new.target,
                 listed(sources)
             ),
-            ways: vec![way],
+            remedies: vec![remedy],
             names,
             unless_empty: (is_inside && self.running().contains(old))
                 .then(|| (old.service.clone(), new.target.clone())),
@@ -493,7 +493,7 @@ pub(super) fn compare(
         {
             losses.push(Loss {
                 what: format!("volume {name} is declared as external, but no node has it, so it would start empty"),
-                ways: vec![format!("create it with `starling volume create {name}`")],
+                remedies: vec![format!("create it with `starling volume create {name}`")],
                 names: vec![name.clone()],
                 ..Loss::default()
             });

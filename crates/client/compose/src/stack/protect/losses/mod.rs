@@ -1,8 +1,8 @@
-//! The one comparison of what a stack has with what a deploy would give it.
+//! Compares a running stack with what a deploy would make of it, and finds the losses.
 //!
-//! A *loss* is data that falls out of use while an empty volume begins, a port that opens wider than the file asks, or a
-//! setting that the file still asks for and this deploy would not bring. What a commit plainly changes or removes is none.
-//! Before is the running services' specs and the stack's record, and after is the new specs and the new record.
+//! A *loss* is a mount that gets an empty volume in place of its data, a port that is published more widely than the file asks,
+//! or a setting that the file still needs and this deploy lacks. What a commit explicitly changes or removes is not a loss.
+//! The old state is the running services' specs and the stack's record. The new state is the new specs and the new record.
 
 mod carry;
 mod changes;
@@ -28,56 +28,56 @@ use super::places::quoted;
 use crate::stack::Stack;
 use crate::stack::writers::joining;
 
-/// The names that one line lists.
+/// The most names in one message.
 const MAX_LISTED: usize = 12;
 
-/// Something that a deploy would take away unasked.
+/// Something that a deploy would remove or expose, although the user has not asked for that.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Loss {
     /// What would happen.
     what: String,
-    /// The ways on, besides accepting it. Commands and flags are in backticks.
-    ways: Vec<String>,
-    /// The names by which `--accept` knows it. The first one is shown. Without any, it cannot be accepted.
+    /// Remedies other than `--accept`. Commands and flags are in backticks.
+    remedies: Vec<String>,
+    /// The names that `--accept` takes for it. The first one is shown. Without any, it cannot be accepted.
     names: Vec<String>,
     /// A running service and a path in it. It is not a loss if the service has no file there.
     pub unless_empty: Option<(String, String)>,
-    /// The loss that there is instead, if the service has no file there.
+    /// The loss to report instead, if the service has no file there.
     pub otherwise: Option<Box<Loss>>,
-    /// The services that its first way stops.
+    /// The services that the first remedy stops.
     stops: Vec<String>,
 }
 
 impl Loss {
-    /// One that cannot be accepted.
-    pub(in crate::stack) fn new(what: String, ways: Vec<String>) -> Loss {
+    /// A loss that cannot be accepted.
+    pub(in crate::stack) fn new(what: String, remedies: Vec<String>) -> Loss {
         Loss {
             what,
-            ways,
+            remedies,
             ..Loss::default()
         }
     }
 
-    /// One that `--accept` knows by this name.
-    pub(super) fn named(what: String, ways: Vec<String>, name: String) -> Loss {
+    /// A loss that `--accept NAME` accepts.
+    pub(super) fn named(what: String, remedies: Vec<String>, name: String) -> Loss {
         Loss {
             names: vec![name],
-            ..Loss::new(what, ways)
+            ..Loss::new(what, remedies)
         }
     }
 
-    /// Notes that `harmless` is not a loss, since its service has no file there. If this one's way stops that service,
-    /// the next deploy cannot see that.
+    /// Adds `--accept` for `harmless` to the first remedy, if that stops its service. `harmless` is not a loss because the
+    /// service has no file at its path, but the next deploy cannot check that in a stopped service.
     pub fn also_accept(&mut self, harmless: &Loss) {
         let Some((service, path)) = &harmless.unless_empty else {
             return;
         };
-        if let (true, [way, ..], [name, ..]) = (
+        if let (true, [remedy, ..], [name, ..]) = (
             self.stops.contains(service),
-            &mut self.ways[..],
+            &mut self.remedies[..],
             &harmless.names[..],
         ) {
-            *way += &format!(
+            *remedy += &format!(
                 ", and add `--accept {}`, since {path} has no file",
                 quoted(name)
             );
@@ -89,19 +89,14 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let accept = self.names.first();
         let accept = accept.map(|it| format!("accept that with `--accept {}`", quoted(it)));
-        let ways = Vec::from_iter(self.ways.iter().cloned().chain(accept));
-        write!(f, "{}: {}", self.what, ways.join("; or "))
+        let remedies = Vec::from_iter(self.remedies.iter().cloned().chain(accept));
+        write!(f, "{}: {}", self.what, remedies.join("; or "))
     }
 }
 
 /// The first of `names`, and how many more there are.
 pub(super) fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
-    let mut names = Vec::from_iter(names.into_iter().map(|it| it.as_ref().to_owned()));
-    let more = names.split_off(names.len().min(MAX_LISTED)).len();
-    match more {
-        0 => names.join(", "),
-        _ => format!("{} and {more} more", names.join(", ")),
-    }
+    notation::text::listed(names, MAX_LISTED)
 }
 
 /// Fills in the report's losses and changes, and completes `after`. While `stack` lacks mounts that were refused, only

@@ -71,7 +71,7 @@ pub(super) fn compare(work: &Work<'_>, stack: &Stack, lacks_file: bool) -> Vec<L
             .variables
             .iter()
             .filter(|it| it.1.keys.contains(&key));
-        let mut ways = used.filter_map(|(name, used)| {
+        let mut remedies = used.filter_map(|(name, used)| {
             let mut missing = inputs
                 .missing
                 .iter()
@@ -83,8 +83,8 @@ pub(super) fn compare(work: &Work<'_>, stack: &Stack, lacks_file: bool) -> Vec<L
                 _ => Some(format!("set the variable {name}")),
             }
         });
-        let way = match ways.next() {
-            Some(way) => way,
+        let remedy = match remedies.next() {
+            Some(remedy) => remedy,
             None if lacks_file => "deploy with all Compose files".into(),
             None => continue,
         };
@@ -95,7 +95,7 @@ pub(super) fn compare(work: &Work<'_>, stack: &Stack, lacks_file: bool) -> Vec<L
                 shown(old),
                 shown(new)
             ),
-            ways: vec![way],
+            remedies: vec![remedy],
             names: vec![format!("{}:{}", spec.name, new.published_port)],
             ..Loss::default()
         });

@@ -22,7 +22,7 @@ pub(super) fn compare(work: &Work<'_>, stack: &Stack) -> Vec<Loss> {
     let lost = served.map(|it| routes::key(it.1));
     Vec::from_iter(lost.filter(|it| lacking.contains(it)).map(|key| Loss {
         what: format!("{key} would lose its route, because its labels can no longer be translated"),
-        ways: vec!["write its route below deploy.labels".into()],
+        remedies: vec!["write its route below deploy.labels".into()],
         names: vec![key],
         ..Loss::default()
     }))

@@ -129,10 +129,10 @@ pub(super) fn of_upload(
         Lack::Pointer => ("Git LFS has", "run `git lfs pull`"),
         Lack::Elsewhere => ("the running stack has", "bring that back"),
     };
-    let mut ways = vec![fetch.to_owned()];
+    let mut remedies = vec![fetch.to_owned()];
     if before.as_ref().is_some_and(|it| !it.secret.is_empty()) {
         // The checkout's own version may be newer than the swarm's.
-        ways.insert(usize::from(*why != Lack::Elsewhere), keep(source));
+        remedies.insert(usize::from(*why != Lack::Elsewhere), keep(source));
     }
     let mut names = vec![source.clone()];
     if let [only] = &paths[..] {
@@ -140,7 +140,7 @@ pub(super) fn of_upload(
     }
     Some(Loss {
         what: format!("this checkout lacks {}, which {whose}", listed(paths)),
-        ways,
+        remedies,
         names,
         ..Loss::default()
     })
@@ -216,7 +216,7 @@ pub(super) fn of_files(
             "the stack was deployed with {}, which this deploy {how}",
             listed(&lost)
         ),
-        ways: vec![match are_here {
+        remedies: vec![match are_here {
             true => format!("name all files, with `{flags}`"),
             false => format!("bring that back, and name all files, with {flags}"),
         }],
@@ -239,11 +239,11 @@ pub(super) fn of_unread_override(work: &Work<'_>, is_missed: bool) -> Option<Los
         false => format!("Compose reads {shown}, and a stack does not"),
     };
     let (all, own) = (project.files.iter().chain([path]), project.files.iter());
-    let mut ways = vec![format!("name it, with `{}`", flags(project, all))];
-    ways.extend((!is_missed).then(|| format!("do without it, with `{}`", flags(project, own))));
+    let mut remedies = vec![format!("name it, with `{}`", flags(project, all))];
+    remedies.extend((!is_missed).then(|| format!("do without it, with `{}`", flags(project, own))));
     (is_open && work.facts.swarm.record.is_none()).then(|| Loss {
         what,
-        ways,
+        remedies,
         names: vec![shown],
         ..Loss::default()
     })
@@ -306,9 +306,9 @@ pub fn keep_secrets(
             if !kept.contains(&name) && !keeps_variables {
                 losses.push(Loss {
                     what: format!(
-                        "the stack has {kind} {version} from {name}, which this deploy lacks"
+                        "{name} is missing; the last deploy read {kind} {version} from it"
                     ),
-                    ways: vec![keep(&name), "bring that back".into()],
+                    remedies: vec![keep(&name), "bring that back".into()],
                     ..Loss::default()
                 });
             }

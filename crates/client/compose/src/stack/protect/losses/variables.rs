@@ -357,15 +357,23 @@ pub(super) fn compare(work: &Work<'_>) -> Vec<Loss> {
             file => file,
         };
         let instead = all.iter().map(|it| &it.instead).find(|it| !it.is_empty());
-        let instead = instead.map(|it| format!(" (its {it} has another value)"));
-        let names = listed(BTreeSet::from_iter(all.iter().map(|it| &it.variable.name)));
+        let instead = instead.map(|file| format!(" as before ({file} has another value)"));
+        let names = BTreeSet::from_iter(all.iter().map(|it| &it.variable.name));
+        let (are, them) = match names.len() {
+            1 => ("is", "it"),
+            _ => ("are", "them"),
+        };
         let kept = first.can_be_kept.then(|| keep(name));
         Loss {
             what: format!(
-                "the stack has {names} from {from}, which this deploy lacks{}",
+                "{} {are} not set{}; the last deploy read {them} from {from}",
+                listed(names),
                 instead.unwrap_or_default()
             ),
-            ways: kept.into_iter().chain(["set that again".into()]).collect(),
+            remedies: kept
+                .into_iter()
+                .chain([format!("set {them} again")])
+                .collect(),
             names: vec![name.clone()],
             ..Loss::default()
         }
