@@ -20,7 +20,7 @@ use std::time::Duration;
 
 /// The header in which a manager tells a node for whom it forwards a request.
 const USER_HEADER: &str = "starling-user";
-/// The owner of the records of forwarded requests, and their user if an older manager names none. No user can have
+/// The owner of the records of forwarded requests, and their user if the manager names none. No user can have
 /// this name.
 const MANAGER: &str = "(manager)";
 /// The user of requests at a monitor socket.

@@ -73,7 +73,7 @@ pub(crate) enum ImageError {
         id: String,
         fetch: String,
     },
-    /// As `Pinned`, on a node that has its own image of that name, which versions up to 0.2.0 would run.
+    /// As `Pinned`, on a node that has its own image of that name.
     #[error(
         "cannot get image {image} ({id}) from other nodes: {fetch}; this node has another image of that name: to run each node's own, give the service the label {SHARE_LABEL}=false"
     )]
@@ -216,7 +216,7 @@ async fn pinned(
     }
     let (image, id) = (request.reference.to_owned(), id.to_owned());
     match own {
-        // Swarms of 0.2.0 have this port closed, and load or build their images on each node.
+        // A swarm that has this port closed loads or builds its images on each node.
         Ok(own) if is_port_closed => {
             tracing::warn!(image, pinned = id, %own, fetch, "running this node's own image instead of the pinned one");
             Ok(own)

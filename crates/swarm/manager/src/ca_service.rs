@@ -42,6 +42,7 @@ impl Ca for CaService {
             cert_pem: cluster.ca.cert_pem.clone(),
             endorsements: cluster.endorsements().map(Into::into).collect(),
             cluster: cluster.id.to_string(),
+            newest_format: wire::log::formats::NEWEST,
         }))
     }
 

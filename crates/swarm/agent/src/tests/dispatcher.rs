@@ -193,6 +193,7 @@ impl Manager {
                 reconnect_window: Some(delay.into()),
                 answers_heartbeats: true,
                 kept_logs_limit: 1,
+                newest_format: wire::log::formats::NEWEST,
             }))
             .await;
         // A test reads heartbeats only when it expects a message, and the agent leaves a leader that is silent.

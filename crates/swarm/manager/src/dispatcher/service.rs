@@ -123,6 +123,7 @@ impl Dispatcher for DispatcherService {
                 reconnect_window: pace.reconnect_window,
                 answers_heartbeats: true,
                 kept_logs_limit,
+                newest_format: wire::log::formats::NEWEST,
             })
         };
         let opened = {

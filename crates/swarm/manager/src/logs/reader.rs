@@ -24,8 +24,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 /// Time for a node to open its stream.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// With `follow`, how long a silent node may hold back the lines of other nodes. An older node does not signal that
-/// all of its existing lines were sent.
+/// With `follow`, how long a silent node may hold back the lines of other nodes.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Without `follow`, how long to wait for an unavailable node that is not down. Its daemon may be restarting.
 const RETRY_FOR: Duration = Duration::from_secs(4);

@@ -120,6 +120,7 @@ impl CaConnection {
         let request = pb::IssueRequest {
             token: self.token.clone(),
             check_only: true,
+            newest_format: wire::log::formats::NEWEST,
             ..Default::default()
         };
         let reply = CaClient::new(self.channel.clone())
@@ -151,6 +152,7 @@ impl CaConnection {
                 Availability::Drain => Wire::Drain.into(),
             },
             reports: true,
+            newest_format: wire::log::formats::NEWEST,
             ..Default::default()
         };
         let reply = CaClient::new(self.channel.clone())

@@ -83,7 +83,7 @@ impl Swarm {
     ///
     /// # Errors
     /// [`ControlError::NotManager`] if this node is not a manager; [`ControlError::FailedPrecondition`] if `node` is
-    /// down, silent or runs an older version.
+    /// down or silent.
     pub async fn tunnel(&self, node: &NodeId) -> Result<DuplexStream, ControlError> {
         self.control()?
             .tunnel(node)

@@ -128,6 +128,8 @@ async fn a_node_below_the_floor_is_refused_by_name_and_nothing_is_written() {
     };
     let channel = me.connector.channel(&addr).await.unwrap();
     let mut ca = wire::pb::ca::ca_client::CaClient::new(channel);
+    let root = ca.root(wire::pb::ca::RootRequest {}).await.unwrap();
+    assert_eq!(root.into_inner().newest_format, formats::NEWEST);
     let refusal = ca.issue(request).await.unwrap_err();
     assert!(
         refusal.message().contains("node 127.0.0.1 runs"),
