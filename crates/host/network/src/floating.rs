@@ -121,11 +121,6 @@ impl Floating {
         failures.await.unwrap_or(stopped)
     }
 
-    /// Removes all addresses. A failure is logged and tried again, and the address's lifetime is not extended.
-    pub async fn release_all(&self) {
-        self.hold(Vec::new()).await;
-    }
-
     /// Watches the addresses that cannot be held. They also change between calls, as when a device goes down.
     pub fn refused(&self) -> watch::Receiver<Vec<IpAddr>> {
         self.refused.clone()

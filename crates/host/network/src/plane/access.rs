@@ -40,7 +40,6 @@ struct NetworkAccess {
 struct Host {
     is_here: bool,
     address: IpAddr,
-    sends_from_it: bool,
 }
 
 /// The ports on which a task accepts traffic from the ingress network.
@@ -76,7 +75,6 @@ impl Access {
                     let host = Host {
                         is_here: member.node == *here,
                         address: member.host,
-                        sends_from_it: member.sends_from_host,
                     };
                     *self.hosts.entry(host).or_default() += 1;
                     let new = (host, host.is_here.then(|| member.service.clone()));
@@ -151,11 +149,8 @@ impl Access {
         last.is_here.then_some(last.address)
     }
 
-    /// The allowed senders for the networks that `is_ours` selects. `None` if a node may send from an unknown address.
+    /// The allowed senders for the networks that `is_ours` selects. `None` if all networks are encrypted.
     pub(super) fn senders(&self, is_ours: impl Fn(&NetworkId) -> bool) -> Option<Senders> {
-        if !self.hosts.keys().all(|host| host.sends_from_it) {
-            return None;
-        }
         // Encrypted networks have a port of their own, which only their tunnels reach.
         let plain = || {
             self.all().filter(|network| {

@@ -237,17 +237,6 @@ impl Facts {
         self.add(Fact::Service(service.into()))
     }
 
-    /// Marks a host as running version 0.2.
-    pub(super) fn with_old_host(mut self, host: u8) -> Facts {
-        for fact in self.facts.values_mut() {
-            if let Fact::Member(member) = fact {
-                let member = Arc::make_mut(member);
-                member.sends_from_host &= member.host != address_of_host(host);
-            }
-        }
-        self
-    }
-
     /// Makes the hosts reach one another over IPv6.
     pub(super) fn over_v6(mut self) -> Facts {
         for fact in self.facts.values_mut() {

@@ -118,7 +118,7 @@ fn an_address_answers_and_changes_neither_routes_nor_sources() {
         let all = format!("{:?}", all.await.unwrap());
         assert!(all.contains("10.99.0.1") && !all.contains("100"), "{all}");
 
-        floating.release_all().await;
+        floating.hold(Vec::new()).await;
         assert_eq!((count(&host).await, packet_sockets(&host).await), (0, 0));
         client.connect("10.99.0.1:80").await;
         client.connect("[fd99::1]:80").await;
@@ -173,7 +173,7 @@ fn an_address_is_taken_back_when_its_rival_is_silent() {
         hold(&first, 1).await;
         hold(&second, u64::MAX).await;
         await_count(&one, 0).await;
-        second.release_all().await;
+        second.hold(Vec::new()).await;
         await_count(&one, 2).await;
     });
 }
@@ -300,7 +300,7 @@ fn the_device_is_chosen_or_the_address_is_refused() {
                 Err(FloatingError::Taken(_))
             ));
         }
-        floating.release_all().await;
+        floating.hold(Vec::new()).await;
         assert_eq!(own().await, before);
     });
 }
@@ -324,7 +324,7 @@ fn published_ports_answer_on_a_floating_address() {
             let to = (IpAddr::from([10, 99, 0, 100]), 8080).into();
             let own = host.inside(move || TcpStream::connect_timeout(&to, TIMEOUT));
             own.await.unwrap();
-            floating.release_all().await;
+            floating.hold(Vec::new()).await;
         }
     });
 }

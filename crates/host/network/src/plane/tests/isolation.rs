@@ -192,12 +192,6 @@ fn vxlan_packets_are_accepted_only_from_nodes() {
         let _other = hosts[1].listen("192.168.77.2:80").await.unwrap();
         hosts[2].connect("192.168.77.2:80").await;
 
-        // Older nodes do not report a source address, so any sender is accepted.
-        planes[1]
-            .apply(facts.clone().with_old_host(1).all())
-            .await
-            .unwrap();
-        inject_from(&hosts[2], true).await;
         planes[1].apply(facts.all()).await.unwrap();
         inject_from(&hosts[2], false).await;
         hosts[1].run("nft add table inet mine { chain early { type filter hook prerouting priority -150 ; ip saddr 10.99.0.3 udp dport 4789 meta mark set 4789 ; } ; }").await;
