@@ -35,7 +35,7 @@ pub const DEFAULT_SPEC_DIRS: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];
 pub struct Settings {
     /// The directories with the vendors' files.
     pub spec_dirs: Vec<PathBuf>,
-    /// The kinds of the configured generic resources. Tasks get these as a variable and never as devices, as up to 0.2.0.
+    /// The kinds of the configured generic resources. Tasks get these as a variable and never as devices.
     pub configured_kinds: Vec<String>,
 }
 

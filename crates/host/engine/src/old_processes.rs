@@ -10,12 +10,7 @@ const MAX_NAMED: usize = 5;
 
 fn list(mut names: Vec<String>) -> String {
     names.sort();
-    let more = names.len().saturating_sub(MAX_NAMED);
-    names.truncate(MAX_NAMED);
-    match more {
-        0 => names.join(", "),
-        _ => format!("{} and {more} more", names.join(", ")),
-    }
+    notation::text::listed(names, MAX_NAMED)
 }
 
 impl Engine {

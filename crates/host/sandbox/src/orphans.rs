@@ -45,7 +45,7 @@ pub enum OrphanError {
 
 /// Kills by cgroup the containers that a dead supervisor left in `exec_root`, and returns the exits of all of them,
 /// including earlier ones. Idempotent, because exits are kept until acknowledged. A new supervisor does the same at
-/// startup; this function is for a daemon that cannot start one. Blocks for up to 10 s.
+/// startup; this function is for tests, which leave none running. Blocks for up to 10 s.
 pub fn kill_orphans(exec_root: &Path) -> Result<Vec<ContainerState>, OrphanError> {
     let error = |source| OrphanError::Io {
         path: exec_root.to_owned(),

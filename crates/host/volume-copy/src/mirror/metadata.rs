@@ -18,8 +18,7 @@ use std::path::Path;
 /// The kernel's limit in bytes for the names of a file's extended attributes, and for each value.
 const ATTRIBUTE_SIZE: usize = 64 << 10;
 
-/// The name of an attribute that stands for Btrfs's flag `chattr +C`, which databases need. Releases before 0.5.0 store it like
-/// any other attribute.
+/// The name of an attribute that stands for Btrfs's flag `chattr +C`, which databases need.
 const NOCOW: &[u8] = b"trusted.starling.nocow";
 
 /// Extended attributes by name.

@@ -14,8 +14,6 @@ pub enum Urgency {
     Background,
     /// The comparison reads at full speed.
     Soon,
-    /// As `Soon`, for a move.
-    Required,
 }
 
 /// The comparisons of one [`super::Replica`].

@@ -220,7 +220,7 @@ impl Keeper {
         let compared = with_engine(&self.moves.engine, move |engine| {
             engine.compare_standby(&id, Urgency::Soon, &transfer)
         });
-        matches!(timeout(limit, compared).await, Ok(Ok(true)))
+        matches!(timeout(limit, compared).await, Ok(Ok(())))
     }
 
     /// Does the job of the current order, and repeats it after a failure. A new order interrupts a round or a wait. It
@@ -473,26 +473,25 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Reads the whole copy while the service still runs, so that the move's rounds replace what is damaged. Returns the
-    /// result of [`Engine::compare_standby`] for a synchronous copy, and false for any other.
+    /// Reads the whole copy while the service still runs, so that the move's rounds replace what is damaged. Returns
+    /// whether it was compared with its volumes, as a synchronous copy is.
     async fn check(&self, order: &Standby, id: &MoveId, pass: Pass) -> io::Result<bool> {
         let canceling = Canceling(Arc::default());
         let (copy, transfer) = (order.primary.copy.to_string(), Arc::clone(&canceling.0));
         let is_sync = order.is_sync;
         let check = move |engine: &Engine| match is_sync {
-            true => engine.compare_standby(&copy, Urgency::Required, &transfer),
-            false => engine.check_standby(&copy, &transfer).map(|()| false),
+            true => engine.compare_standby(&copy, Urgency::Soon, &transfer),
+            false => engine.check_standby(&copy, &transfer),
         };
         let key = progress_key(order, id);
-        let is_compared = self
-            .moves
+        self.moves
             .with_progress(&key, pass, &canceling.0, check)
             .await?;
         *lock(&self.checked) = Some(Checked {
             move_id: id.clone(),
-            is_compared,
+            is_compared: is_sync,
         });
-        Ok(is_compared)
+        Ok(is_sync)
     }
 
     /// Fetches one round from the primary. The engine receives it on a blocking thread, which ends when `transfer` is canceled.

@@ -24,7 +24,7 @@ const LOOK_FOR_STREAM: Duration = Duration::from_millis(100);
 
 /// All of these block, but hold no lock of the copy.
 impl Engine {
-    /// Compares all of a synchronous copy with its volumes, and waits until any difference is repaired. Returns true then.
+    /// Compares all of a synchronous copy with its volumes, and waits until any difference is repaired.
     ///
     /// # Errors
     /// When a stream fails or is missing, the primary cannot read its volume, or `transfer` is canceled.
@@ -33,7 +33,7 @@ impl Engine {
         id: &str,
         urgency: Urgency,
         transfer: &Transfer,
-    ) -> io::Result<bool> {
+    ) -> io::Result<()> {
         let (directory, began) = (self.0.paths.standbys().join(id), Instant::now());
         let all = loop {
             let volumes = Record::read(&directory)?.map(|it| it.volumes);
@@ -55,8 +55,7 @@ impl Engine {
             }
             std::thread::sleep(LOOK_FOR_STREAM);
         };
-        (all.iter()).try_for_each(|it| it.run(urgency, &|| step(transfer)))?;
-        Ok(true)
+        (all.iter()).try_for_each(|it| it.run(urgency, &|| step(transfer)))
     }
 
     /// Runs [`Engine::compare_standby`] at a limited rate, if the daily comparison is due. Returns the time until the next

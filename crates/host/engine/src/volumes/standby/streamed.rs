@@ -292,7 +292,7 @@ impl Engine {
     }
 
     /// Waits until the copy has all that was written before this call, and records that. `is_compared` says that
-    /// [`Engine::compare_standby`] has just returned true.
+    /// [`Engine::compare_standby`] has just succeeded.
     ///
     /// # Errors
     /// When either side fails, or the copy is reserved.
