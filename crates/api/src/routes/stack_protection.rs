@@ -78,7 +78,6 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
         record: history.as_deref().and_then(record_of),
         has_claims: cluster.spec.volume_claims,
         has_backups: cluster.volume_backups.destination.is_some(),
-        outdated: String::new(),
         keeps_together: true,
         hosts: active.len() as u64,
         sync_room: sync_room(&active, &claims),

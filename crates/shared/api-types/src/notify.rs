@@ -48,7 +48,7 @@ go_json! {
         format: String = "Format",
         /// The Standard Webhooks secret of the format `json`. No other response has it.
         signing_key: Hidden = "SigningKey" omitempty,
-        /// Confirms `Releases`, which managers before 0.5.0 ignore.
+        /// Confirms `Releases`, as the client of 0.7.0 expects.
         releases: bool = "Releases" omitempty,
     }
 

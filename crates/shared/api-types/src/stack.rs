@@ -38,17 +38,15 @@ go_json! {
 
     /// The response to `GET /stacks/{name}/protection`.
     pub struct StackProtection {
-        /// The host names that the stack's services have or had, the latest first. It is omitted while a node is older than 0.7.0.
+        /// The host names that the stack's services have or had, the latest first.
         host_names: Option<Vec<StackHostName>> = "HostNames" omitempty,
         /// Whether the swarm ties tasks to their volumes.
         has_claims: bool = "HasClaims",
         /// Whether volumes' backups have a destination.
         has_backups: bool = "HasBackups",
-        /// The host name of a node that is too old for the files of a project, if there is one.
-        outdated: String = "Outdated" omitempty,
         /// Whether a stack can be kept on one host, which needs 0.7.0 on all nodes.
         keeps_together: bool = "KeepsTogether" omitempty,
-        /// Whether backups can have `every=auto`, which needs 0.7.0 on all nodes.
+        /// Always set. The client of 0.7.0 needs it to use `every=auto`.
         has_auto_backups: bool = "HasAutoBackups" omitempty,
         /// The nanoseconds between the backups of the stack's volumes, if `every=auto` has stretched them.
         backups_every: i64 = "BackupsEvery" omitempty,
@@ -58,13 +56,13 @@ go_json! {
         hosts: u64 = "Hosts",
         /// The median of the round trips from this manager to the other ones, in nanoseconds; 0 if none has answered.
         round_trip: i64 = "RoundTrip",
-        /// How many more synchronous volumes two active nodes can both take. It is omitted with one node, and before 0.7.0.
+        /// How many more synchronous volumes two active nodes can both take. It is omitted with one node.
         sync_room: Option<u64> = "SyncRoom" omitempty,
         /// The volumes with the stack's prefix that have a claim, or data on some node.
         volumes: Vec<String> = "Volumes",
-        /// More about the stack's volumes, and about those that the request names. Daemons before 0.7.0 omit it.
+        /// More about the stack's volumes, and about those that the request names.
         data: Option<StackVolumes> = "Data" omitempty,
-        /// Whether a deploy's record would be stored, which needs 0.7.0 on all nodes.
+        /// Whether all nodes have 0.7.0 or later. Only a manager of 0.7.0 may leave it unset.
         keeps_records: bool = "KeepsRecords" omitempty,
         /// The record of the stack's present state, if there is one.
         record: Option<StackRecord> = "Record" omitempty,
@@ -98,7 +96,7 @@ go_json! {
         failure: Option<StackFailure> = "Failure" omitempty,
         /// A rollback or a return has that of the revision which it restores.
         source: Option<StackSource> = "Source" omitempty,
-        /// The names of the local volumes to which its services write. Daemons before 0.7.0 omit it.
+        /// The names of the local volumes to which its services write.
         volumes: Option<Vec<String>> = "Volumes" omitempty,
         /// By name, with those that this revision removed.
         services: Vec<StackService> = "Services",
@@ -152,9 +150,8 @@ go_json! {
         atomic: bool = "Atomic" omitempty,
         /// With `Atomic`, in nanoseconds, from 1 second to 24 hours; 0 is 10 minutes.
         timeout: i64 = "Timeout" omitempty,
-        /// It is not recorded while a manager is older than 0.5.0.
         source: Option<StackSource> = "Source" omitempty,
-        /// For a protected stack. It is not stored while a node is older than 0.7.0.
+        /// For a protected stack.
         record: Option<StackRecord> = "Record" omitempty,
     }
 
@@ -197,7 +194,7 @@ go_json! {
         revision: u64 = "Revision",
         /// The revision that it returns to.
         to: u64 = "To",
-        /// Confirms `codeOnly`, which daemons before 0.5.0 ignore.
+        /// Confirms `codeOnly`, as the client of 0.7.0 demands.
         code_only: bool = "CodeOnly" omitempty,
         services: Vec<StackService> = "Services",
         /// What does not go back, for the user.

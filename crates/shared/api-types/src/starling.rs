@@ -390,7 +390,7 @@ go_json! {
         image_note: Option<crate::swarm_images::ImageNote> = "ImageNote" omitempty,
         /// For the rollback of a service: the volumes and secrets that would change, for the user. `Notes` has them too.
         switches: Vec<String> = "Switches" omitempty,
-        /// Confirms `codeOnly`, which daemons before 0.5.0 ignore.
+        /// Confirms `codeOnly`, as the client of 0.7.0 demands.
         code_only: bool = "CodeOnly" omitempty,
         /// Whether tasks would be left without a node, or an update would not complete.
         fails: bool = "Fails" omitempty,

@@ -45,7 +45,7 @@ pub const ARCHIVE_MODE: u32 = 1 << 19;
 pub const ARCHIVE_ROOT: &str = "root";
 /// The sticky bit alone.
 pub const WRITABLE_DIRECTORY: u32 = 0o1000;
-/// The same bit, beside the permissions of an empty file that is only created, if it is missing. 0.6.0 mounts such a file.
+/// The same bit, beside the permissions of an empty file that is only created, if it is missing.
 /// No other entry has more than the permission bits.
 pub const WRITABLE_FILE: u32 = 0o1000;
 /// The bytes of such an archive without compression. Each task keeps its files in memory.

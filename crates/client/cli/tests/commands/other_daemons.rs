@@ -38,6 +38,21 @@ fn the_previous_release_is_served() {
 }
 
 #[test]
+fn a_swarm_with_older_nodes_gets_no_protected_stack() {
+    let daemon = start_as("Starling/0.7.0 (linux)", "mixed", |request| {
+        let path = request.path.split('?').next().unwrap();
+        let is_object = path.starts_with("/stacks/") || path == "/info";
+        json(if is_object { "{}" } else { "[]" })
+    });
+    let file = daemon.socket.with_file_name("compose.yaml");
+    std::fs::write(&file, "services: {web: {image: i}}").unwrap();
+    let line = format!("stack deploy --protect -c {} shop", file.display());
+    refuses(&daemon, &line, "0.7.0 or later on all nodes");
+    let lines = daemon.request_lines();
+    assert!(lines.iter().all(|it| it.starts_with("GET ")), "{lines:?}");
+}
+
+#[test]
 fn docker_gets_no_write_that_it_would_misread() {
     let daemon = start_as("Docker/26.1.5 (linux)", "misread", |request| match request
         .path

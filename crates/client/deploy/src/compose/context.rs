@@ -173,7 +173,7 @@ impl ProjectContext {
             let own = it.environment.clone();
             for (name, value) in proxies.iter().filter(|it| !own.contains_key(&it.0)) {
                 let lower = name.to_ascii_lowercase();
-                // Since 0.2.0, a file can turn a proxy off or replace it with the lower-case name alone.
+                // A file can turn a proxy off or replace it with the lower-case name alone.
                 if own.contains_key(&lower) {
                     self.progress.warn(format!(
                         "services.{service}.environment: {lower} is set, so {name} is not taken from config.json, unlike in Docker Compose: set both"

@@ -201,6 +201,16 @@ pub(super) async fn swarm(
     Ok(swarm)
 }
 
+/// A manager of 0.7.0 may still have older nodes, which would ignore the protection, or mount files over data.
+fn ensure_upgraded(swarm: &StackProtection) -> Result<()> {
+    match swarm.keeps_records {
+        true => Ok(()),
+        false => Err(Error::Failed(
+            "a protected stack needs Starling 0.7.0 or later on all nodes: upgrade them, and run 'starling swarm end-hold'".into(),
+        )),
+    }
+}
+
 /// Applies the options to the stack. Without `--protect`, it warns where that would help.
 pub(super) async fn apply(
     session: &Session,
@@ -220,6 +230,7 @@ pub(super) async fn apply(
         let volumes = project.volumes.values().map(|it| it.name.as_str());
         let volumes = Vec::from_iter(volumes).join(",");
         facts.swarm = swarm(session, &stack.name, deployed, &volumes).await?;
+        ensure_upgraded(&facts.swarm)?;
         let name = std::slice::from_ref(&stack.name);
         facts.is_disposable = !super::disposable::among(session, name).await?.is_empty();
         let info: Info = session.client.get("/info", &[]).await?;
@@ -268,13 +279,6 @@ pub(super) async fn apply(
         if !losses.is_empty() {
             return Err(refused(&[], &losses));
         }
-        if !facts.swarm.keeps_records {
-            report.record = None;
-            found.push(Warning {
-                about: format!("stack {}", stack.name),
-                message: "a later deploy that lacks its variables or Compose files is not refused, until all nodes run 0.7.0 without a hold".into(),
-            });
-        }
     } else {
         let risks = protect::ask(stack, project, options, &facts);
         if !risks.is_empty() {
@@ -282,13 +286,10 @@ pub(super) async fn apply(
         }
         protect::ensure_none_is_dropped(project, stack, deployed).map_err(invalid)?;
         if deployed.is_empty() && !is_declined {
-            // An older daemon has no such volumes.
             let path = history::path(&stack.name, "/protection")?;
             let swarm: StackProtection = match session.client.get(&path, &[]).await {
-                Err(Error::Api {
-                    status: 403 | 404 | 501,
-                    ..
-                }) => StackProtection::default(),
+                // The deploy itself is then refused, with a better message.
+                Err(Error::Api { status: 403, .. }) => StackProtection::default(),
                 answer => answer?,
             };
             protect::ensure_none_is_left(project, stack, &swarm.volumes).map_err(invalid)?;

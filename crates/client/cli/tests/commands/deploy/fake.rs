@@ -89,6 +89,9 @@ impl Fake {
         let is_target = |it: &Object| it.kind == kind && (it.id == target || it.name == target);
         let found = self.objects.iter().position(is_target);
         let found = found.ok_or((404_u16, "no such object"));
+        if verb == "protection" {
+            return Ok(json!({}));
+        }
         if let Some(history) = self
             .history
             .clone()

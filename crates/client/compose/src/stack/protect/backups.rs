@@ -8,7 +8,7 @@ use super::{PROTECTED, Work};
 
 pub(super) const BACKUP_LABEL: &str = "starling.backup";
 pub(super) const AUTO: &str = "auto";
-/// The interval for volumes whose writes are not tracked, and the only one up to 0.6.0.
+/// The interval for volumes whose writes are not tracked.
 const HOURLY: &str = "1h";
 const MINUTE: i64 = 60_000_000_000;
 /// The intervals that the label accepts, in nanoseconds.
@@ -28,7 +28,7 @@ pub fn backup_interval(text: &str) -> Result<String, String> {
 fn interval<'a>(work: &'a Work<'_>, is_tracked: bool) -> &'a str {
     match &work.options.backup_every {
         Some(chosen) => chosen,
-        None if is_tracked && work.facts.swarm.has_auto_backups => AUTO,
+        None if is_tracked => AUTO,
         None => HOURLY,
     }
 }

@@ -78,18 +78,8 @@ pub(super) fn convert(work: &mut Work<'_>, stack: &mut Stack, checkout: &dyn Che
             it.shown, stack.name
         ),
     }));
-    let (roots, secrets) = (binds.roots, binds.secrets);
+    let secrets = binds.secrets;
     work.warnings.extend(unasked);
-    let outdated = &work.facts.swarm.outdated;
-    let needs_new_nodes = !(roots.is_empty() && secrets.is_empty());
-    if needs_new_nodes
-        && !outdated.is_empty()
-        && let Some(spec) = stack.services.first()
-    {
-        let why =
-            format!("node {outdated} is too old for the files of a project: upgrade it first");
-        work.refuse(spec, "volumes", why);
-    }
     stack.secrets_and_configs.extend(secrets);
 }
 

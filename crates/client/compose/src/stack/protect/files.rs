@@ -117,8 +117,6 @@ pub(super) struct Source<'a> {
     pub(super) omitted: Vec<String>,
     /// The permissions that Git leaves out in this checkout.
     pub(super) umask: u32,
-    /// Whether all nodes know [`WRITABLE_FILE`]. One of 0.6.0 would mount the empty file over what the program has written.
-    pub(super) creates_files: bool,
 }
 
 /// The result of reading a source.
@@ -296,20 +294,15 @@ impl Source<'_> {
                     if (self.is_tracked(path) || self.uploaded.contains(path))
                         && self.content(path, 1)?.is_empty() =>
                 {
-                    if self.creates_files {
-                        let mode = self.mode(path, mode) | WRITABLE_FILE;
-                        wanted.insert(&path[..], (FileKind::File, mode));
-                    }
+                    let mode = self.mode(path, mode) | WRITABLE_FILE;
+                    wanted.insert(&path[..], (FileKind::File, mode));
                     taken.insert(path.clone());
                 }
                 Some((FileKind::File, mode))
                     if self.placeholders.contains(path) && !included.contains(path) =>
                 {
                     let mode = self.mode(path, mode) | WRITABLE_FILE;
-                    wanted.extend(
-                        self.creates_files
-                            .then_some((&path[..], (FileKind::File, mode))),
-                    );
+                    wanted.insert(&path[..], (FileKind::File, mode));
                     taken.extend(self.is_later.then(|| path.clone()));
                 }
                 Some((FileKind::File, mode)) if is_decided() || !self.is_data(path)? => {

@@ -15,14 +15,9 @@ fn minutes_are_the_default_and_a_chosen_interval_is_remembered() {
             .unwrap()
             .to_owned()
     };
-    assert_eq!(
-        every(&mut swarm, "--protect"),
-        "every=1h",
-        "a node is older"
-    );
-    swarm.facts.swarm.has_auto_backups = true;
+    assert_eq!(every(&mut swarm, "--protect=rounds"), "every=1h");
     for is_news in [true, false] {
-        assert_eq!(every(&mut swarm, ""), "every=auto");
+        assert_eq!(every(&mut swarm, "--protect=sync"), "every=auto");
         has(&swarm.said, "each minute");
         assert_eq!(swarm.said.contains("Until now"), is_news);
     }

@@ -632,14 +632,12 @@ fn a_database_is_data_although_git_tracks_it() {
 }
 
 #[test]
-fn an_empty_file_is_not_uploaded_while_a_node_would_mount_it_over_its_data() {
-    for (are_all_new, files) in [(true, "/d [a.ini=1 acme.json=]"), (false, "/d [a.ini=1]")] {
-        let mut swarm = Swarm::with(&["data/a.ini=1", "data/acme.json="]);
-        swarm.facts.swarm.keeps_records = are_all_new;
-        let db = service("db", "./data:/d");
-        swarm.deploy(&db, "--protect").unwrap();
-        assert_eq!(swarm.mounts("db"), ["/d app_dir.data", files]);
-    }
+fn an_empty_file_is_uploaded_with_the_others() {
+    let mut swarm = Swarm::with(&["data/a.ini=1", "data/acme.json="]);
+    let db = service("db", "./data:/d");
+    swarm.deploy(&db, "--protect").unwrap();
+    let files = "/d [a.ini=1 acme.json=]";
+    assert_eq!(swarm.mounts("db"), ["/d app_dir.data", files]);
 }
 
 #[test]

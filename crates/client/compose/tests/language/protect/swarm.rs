@@ -121,7 +121,6 @@ impl Swarm {
     pub(super) fn with(files: &[&str]) -> Swarm {
         let mut facts = Facts::default();
         (facts.swarm.hosts, facts.swarm.has_claims) = (3, true);
-        facts.swarm.keeps_records = true;
         let mut swarm = Swarm {
             disk: Disk::default(),
             facts,
@@ -308,7 +307,7 @@ impl Swarm {
             self.losses = report.losses;
             self.changes.clone_from(&report.changes);
             refused(&[], &self.losses)?;
-            record = report.record.filter(|_| facts.swarm.keeps_records);
+            record = report.record;
             let rows = report
                 .decisions
                 .iter()

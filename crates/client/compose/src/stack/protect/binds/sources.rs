@@ -273,7 +273,6 @@ impl<'a, 'w> Binds<'a, 'w> {
             included,
             omitted: inner(&options.omit),
             umask,
-            creates_files: self.work.facts.swarm.keeps_records,
         })
     }
 

@@ -302,7 +302,7 @@ impl Binds<'_, '_> {
         let is_gone = is_gone || (lacks.contains_key("") && source.uploaded.contains(""));
         match stored {
             // The leader cannot add what nobody can name.
-            Some(it) if is_gone || is_unlisted(it) || !self.work.facts.swarm.keeps_records => {
+            Some(it) if is_gone || is_unlisted(it) => {
                 version = Some(it.secret.clone());
                 lacks.clear();
                 self.work.warnings.extend((!is_gone).then(|| Warning {
