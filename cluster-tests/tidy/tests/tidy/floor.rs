@@ -48,6 +48,22 @@ fn the_floor_is_the_previous_release_and_no_feature_is_that_old() {
 }
 
 #[test]
+fn the_clients_floor_is_that_of_the_swarm() {
+    let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
+    let table = read(TABLE);
+    let (_, floor) = table
+        .split_once("const OLDEST_IN_SWARM: Release = Release::")
+        .unwrap();
+    let (major, minor) = release(floor).unwrap();
+    let expected = format!("const PREVIOUS: (u32, u32) = ({major}, {minor});");
+    let client = "crates/shared/api-types/src/release.rs";
+    assert!(
+        read(client).contains(&expected),
+        "{client} needs {expected}"
+    );
+}
+
+#[test]
 fn an_old_row_and_an_old_floor_are_found() {
     let source = "V0_6,\nV0_7,\nV0_8,\nconst CURRENT: Release = Release::V0_8;\n\
         const OLDEST_IN_SWARM: Release = Release::V0_6;\nfeatures! {\n\

@@ -332,10 +332,7 @@ impl Link {
                 self.status.send_modify(|status| status.left = true);
                 return Some((None, "the leader knows that this node shuts down"));
             }
-            ToAgent::Welcome(_)
-            | ToAgent::Facts(_)
-            | ToAgent::NeedInventory(_)
-            | ToAgent::Alive(_) => return None,
+            ToAgent::Welcome(_) | ToAgent::NeedInventory(_) | ToAgent::Alive(_) => return None,
         };
         // The receiver is only dropped at shutdown.
         let _ = self.events.send(event).await;

@@ -240,7 +240,6 @@ async fn handshake(
         examines: true,
         tunnels: true,
         follows_pace: true,
-        facts: None,
         held_facts: Some(facts),
     }));
     outbound

@@ -157,14 +157,8 @@ pub fn adopt(
     Some(changes)
 }
 
-/// The report of copies that follows from a node's tasks. It is all that a node of 0.3.0 tells, which has no chains on
-/// disk either. `is_all` says that the node sends no report of its own.
-pub fn copies_of_tasks(
-    view: &Store,
-    node: &NodeId,
-    inventory: &Inventory,
-    is_all: bool,
-) -> Option<Change> {
+/// The copies that follow from a node's tasks, until its own report comes.
+pub fn copies_of_tasks(view: &Store, node: &NodeId, inventory: &Inventory) -> Option<Change> {
     let known = view.node(node)?.copies.list.iter();
     let mut copies = BTreeMap::from_iter(known.map(|it| (it.name.clone(), it.clone())));
     let tasks = inventory.tasks.values();
@@ -181,7 +175,7 @@ pub fn copies_of_tasks(
         copies.insert(copy.name.clone(), copy);
     }
     let copies = Copies {
-        is_reported: is_all,
+        is_reported: false,
         list: copies.into_values().collect(),
         named: None,
     };

@@ -1,9 +1,6 @@
 //! The network facts that hosts receive.
 
 pub mod batches;
-mod summary;
-
-pub use summary::resume;
 
 use crate::DecodeError;
 use crate::convert::Wire;
@@ -57,7 +54,6 @@ impl From<&Facts> for pb::Facts {
             complete: facts.complete,
             put: facts.put.to_wire(),
             removed: facts.removed.iter().map(Into::into).collect(),
-            replaced: None,
         }
     }
 }

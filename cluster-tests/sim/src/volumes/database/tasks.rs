@@ -123,7 +123,7 @@ impl World {
             for task in has.tasks.values() {
                 self.write(adopt(&self.store, &node, task, self.hosts.now).unwrap_or_default());
             }
-            let copies = copies_of_tasks(&self.store, &node, &has, false).into_iter();
+            let copies = copies_of_tasks(&self.store, &node, &has).into_iter();
             let heard = Change::Recovery(RecoveryChange::Heard(node.clone()));
             self.write(copies.chain([heard]).collect());
         }

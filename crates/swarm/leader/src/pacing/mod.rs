@@ -130,8 +130,8 @@ impl Pacer {
         if std::mem::replace(&mut self.swarm, swarm) == swarm {
             return;
         }
-        let current = self.open.iter().filter(|(_, it)| it.agent != Agent::Older);
-        out.extend(current.map(|(id, it)| Output::Pace(*id, swarm.pace(it.agent, &it.node))));
+        let open = self.open.iter();
+        out.extend(open.map(|(id, it)| Output::Pace(*id, swarm.pace(it.agent, &it.node))));
     }
 
     fn hold(&mut self, session: SessionId, assignments: Assignments, out: &mut Vec<Output>) {

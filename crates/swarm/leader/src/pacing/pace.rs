@@ -1,7 +1,7 @@
 //! How often each agent sends heartbeats, and how long it lets others go first at a new leader. Both follow the number
 //! of nodes, as the deadlines of this leader and of the next one do.
 
-use crate::{HEARTBEAT_PERIOD, Limits, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
+use crate::{Limits, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
 use model::NodeId;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -33,12 +33,8 @@ pub struct Swarm {
 pub enum Agent {
     /// The agent of the leader's own node.
     Own,
-    /// It follows changes of the period.
+    /// That of any other node.
     Current,
-    /// The same, but it or a manager runs 0.3, where each of its network facts delays a new leader.
-    Costly,
-    /// It keeps its first period, which must therefore also suit a swarm that has shrunk.
-    Older,
 }
 
 /// What one agent is told.
@@ -68,16 +64,11 @@ impl Swarm {
         let place = hasher.finish() as f64 / u64::MAX as f64;
         let period = match agent {
             Agent::Own => OWN_HEARTBEAT_PERIOD,
-            Agent::Current | Agent::Costly => self.period,
-            Agent::Older => self.period.min(HEARTBEAT_PERIOD),
-        };
-        let part = match agent {
-            Agent::Own | Agent::Current => BUSY_PART,
-            Agent::Costly | Agent::Older => 1.0,
+            Agent::Current => self.period,
         };
         Pace {
             period,
-            delay: self.window.mul_f64(place * part),
+            delay: self.window.mul_f64(place * BUSY_PART),
             window: self.window,
         }
     }
@@ -99,17 +90,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn turns_are_spread_over_the_window() {
+    fn turns_are_spread_over_the_first_quarter_of_the_window() {
         let swarm = Swarm {
             period: Duration::from_secs(1),
             window: window(5000),
         };
         let mut quarters = [0; 4];
         for node in 0..1000 {
-            let pace = swarm.pace(Agent::Older, &node.to_string().into());
-            assert_eq!(pace.period, HEARTBEAT_PERIOD);
-            quarters[(pace.delay.div_duration_f64(swarm.window) * 4.0) as usize] += 1;
-            assert!(swarm.pace(Agent::Current, &node.to_string().into()).delay <= swarm.window / 4);
+            let pace = swarm.pace(Agent::Current, &node.to_string().into());
+            assert_eq!(pace.period, swarm.period);
+            quarters[(pace.delay.div_duration_f64(swarm.window / 4) * 4.0) as usize] += 1;
         }
         assert!(quarters.iter().all(|it| *it > 150), "{quarters:?}");
     }

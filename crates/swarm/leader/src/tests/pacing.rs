@@ -165,12 +165,8 @@ fn many_facts_delay_further_ones_and_only_the_assignments_that_need_them() {
 }
 
 #[test]
-fn agents_that_understand_it_are_told_of_a_new_pace_once() {
+fn agents_are_told_of_a_new_pace_once() {
     let mut case = Case::new(1);
-    case.at(
-        0,
-        Input::Opened(SessionId(1), "old".into(), Agent::Older, None),
-    );
     let swarm = Swarm {
         period: 2 * HEARTBEAT_PERIOD,
         window: Duration::ZERO,

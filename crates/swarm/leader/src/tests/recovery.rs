@@ -76,7 +76,16 @@ impl Harness {
                 self.write(changes);
             }
         }
-        let copies = copies_of_tasks(&self.store, &node, &has, is_all);
+        let list = match copies_of_tasks(&self.store, &node, &has) {
+            Some(Change::SetNodeCopies { copies, .. }) => Some(copies.list),
+            _ => self.store.node(&node).map(|it| it.copies.list.clone()),
+        };
+        let copies = model::volume::copies::Copies {
+            is_reported: is_all,
+            list: list.unwrap_or_default(),
+            named: None,
+        };
+        let copies = crate::volumes::copies::report(&self.store, &node, &copies);
         self.write(Vec::from_iter(copies));
         self.write(vec![Change::Recovery(RecoveryChange::Heard(node.clone()))]);
         self.connect(&node);

@@ -47,7 +47,7 @@ impl DispatcherService {
         }
         let heard = Change::Recovery(RecoveryChange::Heard(node.clone()));
         let inventory = inventory.unwrap_or_default();
-        let copies = copies_of_tasks(&self.machine.view(), node, &inventory, false);
+        let copies = copies_of_tasks(&self.machine.view(), node, &inventory);
         let changes = copies.into_iter().chain([heard]).collect();
         self.driver.propose(changes).await.map_err(failed)
     }
