@@ -3,7 +3,7 @@
 use agent::AgentStatus;
 use futures_util::TryStreamExt;
 use manager::Connector;
-use model::volume::orders::{Orders, Report};
+use model::volume::orders::Report;
 use std::time::Duration;
 use tokio::sync::watch;
 use tonic::Status;
