@@ -22,8 +22,7 @@ const NAME_BYTES: usize = 8;
 /// The file for the destination `place`, in the client's directory `config`.
 fn file(config: &Path, place: &str) -> PathBuf {
     let hash = digest(&SHA256, place.as_bytes());
-    let hash = hash.as_ref().iter().take(NAME_BYTES);
-    let name = String::from_iter(hash.map(|byte| format!("{byte:02x}")));
+    let name = notation::text::hex(&hash.as_ref()[..NAME_BYTES]);
     config.join(format!("starling/passphrase-{name}.txt"))
 }
 
