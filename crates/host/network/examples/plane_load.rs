@@ -42,7 +42,7 @@ fn main() -> Result<(), Failure> {
             dir: std::env::temp_dir().join("networks"),
             node: "node0".into(),
             tunnel: Arc::new(|| Some(HOSTS[0].into())),
-            holder: None,
+            keeper: None,
         });
         let plane = plane.await?;
         for count in SERVICES {
