@@ -97,9 +97,7 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
     }
     let mut plan = DryRunPlan::default();
     // Docker, which has no history, has no dry run either.
-    if (args.back.code_only || !args.back.yes)
-        && read(session, &args.service).await.is_ok()
-    {
+    if (args.back.code_only || !args.back.yes) && read(session, &args.service).await.is_ok() {
         plan = plan_in(&update::post(session, &service, &trial).await?);
     }
     if !args.quiet && args.back.code_only {
