@@ -144,7 +144,7 @@ impl Run<'_> {
         new: &NewTask,
         spec: &ServiceSpec,
     ) -> Arc<Labels> {
-        if !self.format >= since::HOST_NAMES {
+        if self.format < since::HOST_NAMES {
             return labels;
         }
         let of_service = self.tables.indexes.services.get(&new.service);
