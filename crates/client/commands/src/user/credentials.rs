@@ -69,7 +69,11 @@ impl<'a> Pending<'a> {
             expiry: flags.expiry.unwrap_or_default(),
             host: flags.address.clone().unwrap_or_default(),
         };
-        let quorum: Quorum = session.client.get("/_ping", &[("managers", "1")]).await?;
+        // Outside of a swarm the answer is not JSON. The request for the certificate then names the cause.
+        let quorum: Quorum = match session.client.get("/_ping", &[("managers", "1")]).await {
+            Err(Error::Answer { .. }) => Quorum::default(),
+            answer => answer?,
+        };
         Ok(Pending {
             managers: Managers {
                 cluster: quorum.cluster_id,
