@@ -512,7 +512,7 @@ mod tests {
     fn an_agent_keeps_within_the_deadlines_of_a_swarm_that_shrinks() {
         let swarm = |nodes| Swarm {
             period: leader::HEARTBEAT_PERIOD * if nodes > 1000 { 2 } else { 1 },
-            window: pacing::window(nodes, wire::log::formats::NEWEST),
+            window: pacing::window(nodes),
         };
         let sessions = Sessions::default();
         let mut agent = sessions.open_for_test(swarm(5000));
