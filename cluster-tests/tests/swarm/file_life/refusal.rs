@@ -1,4 +1,4 @@
-//! Reads a refusal as its user does: one indented line for each loss, with the ways on in backticks.
+//! Reads a refusal as its user does: an indented line for each loss, and below it one for each remedy, with commands in backticks.
 
 use anyhow::{Context, Result, ensure};
 
@@ -39,9 +39,10 @@ impl Way {
 pub(super) fn ways(printed: &str) -> Result<Vec<Vec<Way>>> {
     let (_, list) = (printed.split_once(HEADING_END)).context("it lists no losses")?;
     let lines = list.lines().skip(1).take_while(|it| it.starts_with("  "));
-    let losses = lines.map(|line| {
-        let ways = Vec::from_iter(line.split("; or ").filter_map(Way::parse));
-        ensure!(!ways.is_empty(), "this has no way on: {line}");
+    let lines = Vec::from_iter(lines);
+    let losses = lines.chunk_by(|_, next| next.starts_with("    ")).map(|lines| {
+        let ways = Vec::from_iter(lines[1..].iter().copied().filter_map(Way::parse));
+        ensure!(!ways.is_empty(), "this has no remedy: {lines:?}");
         Ok(ways)
     });
     let losses: Vec<_> = losses.collect::<Result<_>>()?;

@@ -316,8 +316,11 @@ pub(super) fn refused(refusals: &[Warning], losses: &[Loss]) -> Error {
         [] => "this deploy would lose something",
         _ => "the stack cannot be protected",
     };
-    // Each line has its own way on, so only equal ones are merged.
-    let mut lines = Vec::from_iter(losses.iter().map(Loss::to_string));
+    let mut lines = Vec::new();
+    for (at, line) in losses.iter().flat_map(|it| it.lines().into_iter().enumerate()) {
+        lines.push(if at == 0 { line } else { format!("  {line}") });
+    }
+    // Each refusal has its own remedy, so only equal ones are merged.
     let mut messages = Vec::from_iter(refusals.iter().map(|it| &it.message));
     let mut seen = BTreeSet::new();
     messages.retain(|it| seen.insert(*it));

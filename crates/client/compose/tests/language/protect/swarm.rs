@@ -389,7 +389,9 @@ impl Swarm {
 }
 
 fn refused(refusals: &[Warning], losses: &[Loss]) -> Result<(), String> {
-    let lines = losses.iter().map(Loss::to_string);
+    // One line for each loss, so that a test can tell whose remedy it finds.
+    let lines = losses.iter().map(Loss::lines);
+    let lines = lines.map(|it| format!("{} {}", it[0], it[1..].join("; ")));
     let lines = Vec::from_iter(lines.chain(refusals.iter().map(Warning::to_string)));
     match lines.is_empty() {
         true => Ok(()),

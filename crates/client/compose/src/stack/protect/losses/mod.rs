@@ -18,8 +18,6 @@ pub use settings::keep_secrets;
 pub(super) use settings::{Upload, lacking};
 pub use variables::{Running, load};
 
-use std::fmt;
-
 use api_types::stack_record::StackRecord;
 
 use super::Work;
@@ -83,14 +81,16 @@ impl Loss {
             );
         }
     }
-}
 
-impl fmt::Display for Loss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// What would happen, and then one line for each remedy.
+    pub fn lines(&self) -> Vec<String> {
         let accept = self.names.first();
         let accept = accept.map(|it| format!("accept that with `--accept {}`", quoted(it)));
-        let remedies = Vec::from_iter(self.remedies.iter().cloned().chain(accept));
-        write!(f, "{}: {}", self.what, remedies.join("; or "))
+        let mut remedies = self.remedies.iter().cloned().chain(accept);
+        let mut lines = vec![format!("{}:", self.what)];
+        lines.extend(remedies.next());
+        lines.extend(remedies.map(|it| format!("or {it}")));
+        lines
     }
 }
 
