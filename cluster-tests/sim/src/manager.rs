@@ -75,7 +75,7 @@ impl World {
         state.leader.follow_wall_clock(now, wall, &state.store);
         match &input {
             Input::BecameLeader => state.feed = Feed::default(),
-            Input::SessionOpened { session, .. } => state.feed.open(*session, None),
+            Input::SessionOpened { session, .. } => state.feed.open(*session, Default::default()),
             Input::SessionClosed { session, .. } => state.feed.close(*session),
             _ => {}
         }

@@ -110,7 +110,7 @@ impl World {
                 held: None,
             };
             let session = SessionId(number as u64 + 1);
-            feed.open(session, None);
+            feed.open(session, Default::default());
             for output in leader.step(self.now, opened, view, &mut self.ids) {
                 if let Output::Inform(update) = output {
                     feed.update(update);

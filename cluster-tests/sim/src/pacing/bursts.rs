@@ -83,7 +83,7 @@ impl World {
             session,
             index.to_string().into(),
             pacing::Agent::Current,
-            None,
+            Default::default(),
         ));
         let slowest = *rng.pick(&[0, 0, 5, 500]);
         self.agents[index] = Agent {

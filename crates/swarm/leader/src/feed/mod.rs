@@ -89,8 +89,6 @@ struct Reader {
     /// The log index of the facts that it has, if that is known.
     index: Option<u64>,
     digests: BTreeMap<NetworkId, u64>,
-    /// Whether it understands [`Delivery::replaced`].
-    can_replace: bool,
 }
 
 impl Batch {
@@ -108,13 +106,14 @@ impl Batch {
 }
 
 impl Delivery {
-    /// The same as one message, for a session that was opened without [`Held`].
+    /// The same as one message, for simulated agents.
     pub fn to_facts(&self) -> Facts {
+        let emptied = self.left.iter().chain(&self.replaced);
         let first = Facts {
             index: self.index,
             complete: self.complete,
             put: Vec::new(),
-            removed: self.left.iter().cloned().map(FactKey::Network).collect(),
+            removed: emptied.cloned().map(FactKey::Network).collect(),
         };
         let batches = self.batches.iter().map(|it| it.facts.clone());
         Facts::merged([first].into_iter().chain(batches).collect())
@@ -122,16 +121,15 @@ impl Delivery {
 }
 
 impl Feed {
-    /// Adds a session, which gets nothing until an update names it. Agents up to 0.3 have no `held`.
-    pub fn open(&mut self, session: SessionId, held: Option<Held>) {
-        let reader = held.map(|Held { index, digests }| Reader {
+    /// Adds a session, which gets nothing until an update names it.
+    pub fn open(&mut self, session: SessionId, Held { index, digests }: Held) {
+        let reader = Reader {
             wanted: Arc::default(),
             stale: digests.keys().cloned().collect(),
             index: (index > 0).then_some(index),
             digests,
-            can_replace: true,
-        });
-        self.readers.insert(session, reader.unwrap_or_default());
+        };
+        self.readers.insert(session, reader);
     }
 
     /// Removes a session.
@@ -231,11 +229,6 @@ impl Feed {
                 .extend(changes.unwrap_or_else(|| network.log.all()));
             out.digests
                 .extend((old != Some(digest)).then_some((id, digest)));
-        }
-        if !reader.can_replace && !out.replaced.is_empty() {
-            reader.index = None;
-            self.due.insert(session);
-            return self.read(session);
         }
         Some(out)
     }

@@ -31,9 +31,6 @@ struct Agent {
     wanted: Arc<BTreeSet<NetworkId>>,
 }
 
-/// The agent with this number runs 0.3.
-const OLDER: usize = 2;
-
 #[derive(Default)]
 struct Case {
     feed: Feed,
@@ -81,8 +78,7 @@ impl Case {
         let mut sessions = Vec::new();
         for (number, agent) in self.agents.iter().enumerate() {
             let session = SessionId(number as u64);
-            self.feed
-                .open(session, (number != OLDER).then(|| agent.held.clone()));
+            self.feed.open(session, agent.held.clone());
             sessions.push((session, agent.wanted.clone()));
         }
         self.feed.update(Update {
@@ -101,8 +97,6 @@ impl Case {
             facts,
             wanted,
         } = &mut self.agents[number];
-        assert!(number != OLDER || got.replaced.is_empty());
-        facts.retain(|key, _| !got.replaced.contains(key.network()));
         got.to_facts().update(facts);
         held.index = held.index.max(got.index);
         held.digests
@@ -166,7 +160,7 @@ fn a_log_does_not_grow_for_an_agent_that_does_not_read() {
         case.change(0, 0..100, version);
         case.read(0);
     }
-    assert_eq!((case.count(1), case.count(OLDER)), (100, 300));
+    assert_eq!(case.count(1), 100);
 }
 
 #[test]

@@ -27,7 +27,7 @@ const HELD_PERIOD: Duration = Duration::from_millis(20);
 /// An event that the pacer handles.
 pub enum Input<'a> {
     /// A session was opened, and its welcome had the pace of the last [`Input::Swarm`].
-    Opened(SessionId, NodeId, Agent, Option<Held>),
+    Opened(SessionId, NodeId, Agent, Held),
     /// A session was closed. Its waiting messages are dropped.
     Closed(SessionId),
     /// The current state of the swarm.

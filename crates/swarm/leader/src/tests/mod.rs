@@ -516,7 +516,7 @@ impl Harness {
         let mut answers = Vec::new();
         match &input {
             Input::BecameLeader => self.feed = Default::default(),
-            Input::SessionOpened { session, .. } => self.feed.open(*session, None),
+            Input::SessionOpened { session, .. } => self.feed.open(*session, Default::default()),
             _ => {}
         }
         let (now, ids) = (self.now, &mut self.ids);

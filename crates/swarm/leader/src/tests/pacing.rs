@@ -14,7 +14,12 @@ impl Case {
         for n in 0..sessions {
             case.at(
                 0,
-                Input::Opened(SessionId(n), n.to_string().into(), Agent::Current, None),
+                Input::Opened(
+                    SessionId(n),
+                    n.to_string().into(),
+                    Agent::Current,
+                    Default::default(),
+                ),
             );
         }
         case

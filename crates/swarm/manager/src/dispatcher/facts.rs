@@ -17,8 +17,8 @@ const FACTS_PER_MESSAGE: usize = 25;
 const MAX_HELD_NETWORKS: usize = 10_000;
 
 /// The facts that an agent had before the session.
-pub(super) fn decode_held(held: HeldFacts) -> Held {
-    let held = Some(held).filter(|it| it.digests.len() <= MAX_HELD_NETWORKS);
+pub(super) fn decode_held(held: Option<HeldFacts>) -> Held {
+    let held = held.filter(|it| it.digests.len() <= MAX_HELD_NETWORKS);
     let HeldFacts { index, digests } = held.unwrap_or_default();
     let digests = digests
         .into_iter()

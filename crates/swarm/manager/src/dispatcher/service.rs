@@ -221,7 +221,7 @@ struct Hello {
     inventory: Option<Inventory>,
     absence_limit: Option<Duration>,
     presence_port: Option<u16>,
-    facts: Option<leader::feed::Held>,
+    facts: leader::feed::Held,
     held: Option<HeldAssignments>,
 }
 
@@ -241,7 +241,7 @@ async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
         inventory: (hello.inventory.map(Inventory::try_from).transpose()).map_err(invalid)?,
         absence_limit: absence_limit.transpose().map_err(invalid)?,
         presence_port: wire::dispatcher::port_or_none(hello.presence_port).map_err(invalid)?,
-        facts: hello.held_facts.map(decode_held),
+        facts: decode_held(hello.held_facts),
         // A newer agent may hold a state that this version does not know; it then gets the complete set.
         held: hello.held.and_then(|held| held.try_into().ok()),
     })

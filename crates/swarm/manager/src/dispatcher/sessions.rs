@@ -115,7 +115,7 @@ impl Sessions {
         &self,
         node: &NodeId,
         presence_port: Option<u16>,
-        held: Option<Held>,
+        held: Held,
         (agent, swarm): (Agent, Swarm),
         welcome: impl FnOnce(&[String], Pace) -> Message,
     ) -> Opened {
@@ -496,7 +496,7 @@ mod tests {
         pub(crate) fn open_for_test(&self, swarm: Swarm) -> Opened {
             let welcome = |_: &[String], _| Message::Welcome(Default::default());
             let pace = (Agent::Current, swarm);
-            self.open(&"a".into(), None, None, pace, welcome)
+            self.open(&"a".into(), None, Held::default(), pace, welcome)
         }
     }
 
