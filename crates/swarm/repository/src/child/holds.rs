@@ -15,9 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 const FOLDER: &str = "held";
 pub(super) const SHRUNK: &str = ".shrunk";
 const PASSED: &str = ".passed";
-/// The content of a second file, without a suffix, that a backup with [`PASSED`] gets because 0.5.0 does not know that
-/// suffix. The content distinguishes the file from a manual hold, which is empty.
-const STAND_IN: &str = "passed over by a restore\n";
 
 /// The hold of each backup, by the backup's ID. If a backup has several holds, this returns the one that is lifted next.
 pub(super) fn all(session: &Session) -> Result<BTreeMap<String, Hold>> {
@@ -35,7 +32,8 @@ pub(super) fn all(session: &Session) -> Result<BTreeMap<String, Hold>> {
     Ok(all)
 }
 
-/// The names of the empty files in the folder. A backup has a manual hold if its ID is among them.
+/// The names of the empty files in the folder. A backup has a manual hold if its ID is among them. 0.6.0 and 0.7.0
+/// wrote a file of that name with content beside each that ends with [`PASSED`].
 fn manual(session: &Session) -> Result<BTreeSet<String>> {
     let files = session.list(FOLDER)?.into_iter();
     let empty = files.filter(|(_, bytes)| *bytes == 0);
@@ -48,14 +46,9 @@ pub(super) fn pass_over(session: &'static Session, ids: &[String]) -> Result<()>
     }
     check_key(session)?;
     lock::acquire(session, Purpose::Restore)?;
-    let manual = manual(session)?;
     in_parallel(PARALLEL_REQUESTS, ids, |id| {
         let _changing = isolation::read_lock(&session.changing);
-        session.write(&format!("{FOLDER}/{id}{PASSED}"), Vec::new())?;
-        match manual.contains(id) {
-            true => Ok(()),
-            false => session.write(&format!("{FOLDER}/{id}"), STAND_IN.into()),
-        }
+        session.write(&format!("{FOLDER}/{id}{PASSED}"), Vec::new())
     })
 }
 

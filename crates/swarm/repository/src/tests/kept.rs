@@ -96,8 +96,11 @@ async fn what_a_restore_passes_over_stays_until_its_hold_is_lifted_and_displaces
         (Some(&ids[0]), true)
     );
     assert_eq!(it.stored("restores").len(), 2);
-    let knows_0_5 = |id: &str| it.stored("held").iter().any(|file| file.ends_with(id));
-    assert!(knows_0_5(&ids[2]));
+    // 0.6.0 and 0.7.0 also wrote this file, which must go with the hold.
+    let passed = it.stored("held");
+    let mut beside = passed.iter().map(|file| file.with_extension(""));
+    let beside = beside.find(|file| file.ends_with(&ids[2]));
+    std::fs::write(beside.unwrap(), "passed over by a restore\n").unwrap();
 
     it.write("rows", "");
     let new = it.back_up().await.unwrap();
