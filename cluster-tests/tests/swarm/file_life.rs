@@ -49,11 +49,13 @@ fn many_seeds() -> Result<()> {
 }
 
 fn try_seeds(seeds: impl Iterator<Item = u64> + Send) -> Result<()> {
-    let (Some(with_protect), Some(without_protect)) = (released("0.6.0"), released("0.5.0")) else {
+    let binaries = ["0.7.0", "0.6.0", "0.5.0"].map(released);
+    let [Some(previous), Some(without_record), Some(without_protect)] = binaries else {
         return Ok(());
     };
     let clients = OldClients {
-        with_protect,
+        previous,
+        without_record,
         without_protect,
     };
     let seeds = Mutex::new(seeds);

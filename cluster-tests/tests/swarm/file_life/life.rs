@@ -17,9 +17,12 @@ const DEPLOY: &str = "stack deploy --detach=false -q --resolve-image never";
 /// A cure may uncover another loss: a sparse checkout that gets its directories still lacks its submodules.
 const MOST_REFUSALS: usize = 3;
 
-/// The binaries of 0.6.0 and 0.5.0.
 pub(super) struct OldClients {
-    pub(super) with_protect: PathBuf,
+    /// That of the previous release.
+    pub(super) previous: PathBuf,
+    /// That of 0.6.0, whose stacks have no record.
+    pub(super) without_record: PathBuf,
+    /// That of 0.5.0.
     pub(super) without_protect: PathBuf,
 }
 
@@ -32,7 +35,7 @@ pub(super) struct Life<'a> {
     project: Project,
     /// What the services found after the last step.
     before: Vec<Fact>,
-    /// Whether the last deploy was that of 0.6.0, which records neither variables nor files.
+    /// Whether the only deploy was that of 0.6.0, which records neither variables nor files.
     lacks_record: bool,
     /// Whether an earlier commit has left a volume with data unused.
     has_unmounted: bool,
@@ -78,7 +81,7 @@ impl<'a> Life<'a> {
         self.commit()?;
         self.lacks_record = chance(&mut self.random, 25);
         let client = match self.lacks_record {
-            true => self.clients.with_protect.display().to_string(),
+            true => self.clients.without_record.display().to_string(),
             false => "starling".into(),
         };
         self.log.push(format!("the first deploy, by {client}"));
@@ -127,12 +130,11 @@ impl<'a> Life<'a> {
             && change.new_secret.is_none()
             && (prunes || change.subjects.len() == 1)
             && !self.application.has(Origin::Nowhere);
-        if is_for_old_client && chance(&mut self.random, 20) && self.deploy_by_0_6_0(prunes)? {
-            self.lacks_record = true;
-        } else {
+        let is_by_previous = is_for_old_client && chance(&mut self.random, 20);
+        if !(is_by_previous && self.deploy_by_previous(prunes)?) {
             self.deploy_by_ours(&change, prunes)?;
-            self.lacks_record = false;
         }
+        self.lacks_record = false;
         self.has_unmounted |= unmounts;
         self.write_rows()
     }
@@ -155,19 +157,19 @@ impl<'a> Life<'a> {
     }
 
     /// Returns whether it has deployed. Its own guards may refuse what is harmless, but the managers may not.
-    fn deploy_by_0_6_0(&mut self, prunes: bool) -> Result<bool> {
+    fn deploy_by_previous(&mut self, prunes: bool) -> Result<bool> {
         let (client, files) = (
-            self.clients.with_protect.display(),
+            self.clients.previous.display(),
             Checkout::LAPTOP.files(&self.project),
         );
         let prune = if prunes { "--prune" } else { "" };
-        self.log.push(format!("  by 0.6.0 {prune}"));
+        self.log.push(format!("  by the previous release {prune}"));
         let script = format!("cd laptop; {client} {DEPLOY} {files} {prune} {STACK}");
         let Some(Ended { printed, .. }) = self.attempt(&script, false)? else {
             ensure!(prunes, "a renamed service has become a second writer");
             return self.ensure_whole().map(|()| true);
         };
-        let is_own = printed.contains("the stack cannot be protected");
+        let is_own = printed.contains("and nothing was changed:");
         ensure!(is_own || !prunes, "a harmless deploy has failed: {printed}");
         self.log.push("  refused".into());
         Ok(false)

@@ -40,11 +40,13 @@ pub(super) fn ways(printed: &str) -> Result<Vec<Vec<Way>>> {
     let (_, list) = (printed.split_once(HEADING_END)).context("it lists no losses")?;
     let lines = list.lines().skip(1).take_while(|it| it.starts_with("  "));
     let lines = Vec::from_iter(lines);
-    let losses = lines.chunk_by(|_, next| next.starts_with("    ")).map(|lines| {
-        let ways = Vec::from_iter(lines[1..].iter().copied().filter_map(Way::parse));
-        ensure!(!ways.is_empty(), "this has no remedy: {lines:?}");
-        Ok(ways)
-    });
+    let losses = lines
+        .chunk_by(|_, next| next.starts_with("    "))
+        .map(|lines| {
+            let ways = Vec::from_iter(lines[1..].iter().copied().filter_map(Way::parse));
+            ensure!(!ways.is_empty(), "this has no remedy: {lines:?}");
+            Ok(ways)
+        });
     let losses: Vec<_> = losses.collect::<Result<_>>()?;
     ensure!(!losses.is_empty(), "it lists no losses");
     Ok(losses)

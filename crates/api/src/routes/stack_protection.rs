@@ -81,7 +81,7 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
         keeps_together: true,
         hosts: active.len() as u64,
         sync_room: sync_room(&active, &claims),
-        host_names: Some(host_names),
+        host_names,
         round_trip: i64::try_from(median.as_nanos()).unwrap_or(i64::MAX),
         volumes: volumes.into_iter().cloned().collect(),
     }))

@@ -39,12 +39,12 @@ go_json! {
     /// The response to `GET /stacks/{name}/protection`.
     pub struct StackProtection {
         /// The host names that the stack's services have or had, the latest first.
-        host_names: Option<Vec<StackHostName>> = "HostNames" omitempty,
+        host_names: Vec<StackHostName> = "HostNames",
         /// Whether the swarm ties tasks to their volumes.
         has_claims: bool = "HasClaims",
         /// Whether volumes' backups have a destination.
         has_backups: bool = "HasBackups",
-        /// Whether a stack can be kept on one host, which needs 0.7.0 on all nodes.
+        /// Always set. The client of 0.7.0 needs it to keep a stack on one host.
         keeps_together: bool = "KeepsTogether" omitempty,
         /// Always set. The client of 0.7.0 needs it to use `every=auto`.
         has_auto_backups: bool = "HasAutoBackups" omitempty,

@@ -119,7 +119,7 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
     }
     plan.orphans.sort();
     if !prunes && let Some(loss) = writers::joining(stack, &found.services).first() {
-        return Err(Error::new(loss.to_string()));
+        return Err(Error::new(loss.lines().join("\n  ")));
     }
     for wanted in &stack.services {
         let name = &wanted.name;

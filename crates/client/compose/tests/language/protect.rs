@@ -80,7 +80,7 @@ fn settings_travel_and_each_directory_of_data_is_one_volume() {
     assert_eq!(swarm.mounts("reader"), ["/new app_dir.data/up/new"]);
     assert_eq!(
         ["web", "db", "reader"].map(|it| swarm.label(it, "standby")),
-        [SYNC, SYNC, ""]
+        [SYNC; 3]
     );
     assert_eq!(
         ["db", "reader"].map(|it| swarm.label(it, "backup").is_empty()),
@@ -381,7 +381,7 @@ fn services_behave_as_under_compose() {
     let proxy = "proxy: {image: i, network_mode: host, restart: always, command: 'to localhost:80'}, metrics: {image: i, network_mode: host}";
     let app = "my.app: {image: i, ports: ['127.0.0.1:80:80'], environment: ['A={{ .Name }}', 'B={{.Task.Slot}}']}";
     swarm
-        .deploy(&format!("{proxy}, {app}"), "--protect")
+        .deploy(&format!("{proxy}, {app}"), "--protect --spread")
         .unwrap();
     assert_eq!(
         swarm.mounts("proxy"),

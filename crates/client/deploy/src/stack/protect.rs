@@ -317,7 +317,10 @@ pub(super) fn refused(refusals: &[Warning], losses: &[Loss]) -> Error {
         _ => "the stack cannot be protected",
     };
     let mut lines = Vec::new();
-    for (at, line) in losses.iter().flat_map(|it| it.lines().into_iter().enumerate()) {
+    for (at, line) in losses
+        .iter()
+        .flat_map(|it| it.lines().into_iter().enumerate())
+    {
         lines.push(if at == 0 { line } else { format!("  {line}") });
     }
     // Each refusal has its own remedy, so only equal ones are merged.

@@ -28,7 +28,7 @@ pub(super) const SAME_HOST: &str = "/.starling-same-host";
 enum Layout {
     Together,
     Spread,
-    /// The stack runs already or a node is too old, and nobody has chosen. Nothing may move or replace a task for that.
+    /// The stack runs already, and nobody has chosen. Nothing may move or replace a task for that.
     Undecided,
 }
 
@@ -45,8 +45,6 @@ fn layout(work: &Work<'_>, stack: &Stack) -> Layout {
     let remembered = deployed.iter().find_map(|it| it.labels.get(HOST_LABEL));
     match work.options.spread.or(remembered.map(|it| it == ANY_HOST)) {
         Some(true) => Layout::Spread,
-        _ if remembered.is_some_and(|it| it != ANY_HOST) => Layout::Together,
-        _ if !work.facts.swarm.keeps_together => Layout::Undecided,
         None if !deployed.is_empty() => Layout::Undecided,
         _ => Layout::Together,
     }
@@ -102,19 +100,11 @@ pub(super) fn place(work: &mut Work<'_>, stack: &mut Stack) {
     }
     tie_to_one_host(work, stack, layout, &ties);
     let are_several = members.iter().filter(|it| **it).count() > 1;
-    let about = format!("stack {}", stack.name);
-    match layout {
-        Layout::Undecided if work.options.spread.is_some() => work.refusals.push(Warning {
-            about,
-            message: "--spread=false needs Starling 0.7.0 on all nodes: upgrade them first, or run 'starling swarm end-hold'".into(),
-        }),
-        Layout::Undecided if are_several && work.facts.swarm.keeps_together => {
-            work.warnings.push(Warning {
-                about,
-                message: "its services may run on several hosts, and the loss of each stops some. To gather them on one, deploy with `--spread=false`, and run each `volume move` that this prints; `--spread` leaves them as they are".into(),
-            });
-        }
-        _ => {}
+    if layout == Layout::Undecided && are_several {
+        work.warnings.push(Warning {
+            about: format!("stack {}", stack.name),
+            message: "its services may run on several hosts, and the loss of each stops some. To gather them on one, deploy with `--spread=false`, and run each `volume move` that this prints; `--spread` leaves them as they are".into(),
+        });
     }
 }
 

@@ -44,12 +44,9 @@ pub(super) fn adapt(work: &mut Work<'_>, stack: &mut Stack) {
     }
 }
 
-/// Adds the labels that only newer nodes know, once the mounts are decided. Labels replace no task.
+/// Adds the labels for host names and writable uploads, once the mounts are decided. Labels replace no task.
 pub(super) fn label(work: &Work<'_>, stack: &mut Stack) {
-    let Some(known) = &work.facts.swarm.host_names else {
-        return;
-    };
-    host_names::label(work, stack, known);
+    host_names::label(work, stack, &work.facts.swarm.host_names);
     for spec in &mut stack.services {
         let files = container(spec)
             .secrets

@@ -6,12 +6,6 @@ use super::{SYNC, has, service};
 const SAME_HOST: &str = "/.starling-same-host app_same-host";
 const BY_PORT: &str = "proxy: {image: i, network_mode: host, command: 'to localhost:80'}, web: {image: i, ports: ['127.0.0.1:80:80']}";
 
-fn upgraded(files: &[&str]) -> Swarm {
-    let mut swarm = Swarm::with(files);
-    swarm.facts.swarm.keeps_together = true;
-    swarm
-}
-
 fn hosts(swarm: &Swarm, services: &str) -> String {
     let labels = services.split(' ').map(|it| swarm.label(it, "stack.host"));
     Vec::from_iter(labels).join(" ")
@@ -33,7 +27,7 @@ fn a_new_stack_shares_a_host_except_for_services_with_rules_of_their_own() {
         "many: {image: i, deploy: {replicas: 2}}, each: {image: i, deploy: {mode: global}}".into(),
         "job: {image: i, volumes: ['named:/data'], deploy: {mode: replicated-job}}".into(),
     ];
-    let mut swarm = upgraded(&[]);
+    let mut swarm = Swarm::with(&[]);
     for flags in ["--protect", ""] {
         swarm.deploy(&all.join(","), flags).unwrap();
         assert_eq!(hosts(&swarm, "db reader web"), "shared shared shared");
@@ -57,7 +51,7 @@ fn a_new_stack_shares_a_host_except_for_services_with_rules_of_their_own() {
         assert!(!swarm.said.contains("one host"), "{}", swarm.said);
     }
     has(
-        &upgraded(&[]).deploy(&all[0], "--spread").unwrap_err(),
+        &Swarm::with(&[]).deploy(&all[0], "--spread").unwrap_err(),
         "needs --protect",
     );
 }
@@ -66,15 +60,10 @@ fn a_new_stack_shares_a_host_except_for_services_with_rules_of_their_own() {
 fn a_stack_from_before_the_upgrade_is_unchanged_until_it_is_gathered() {
     let mut swarm = Swarm::with(&[]);
     swarm.deploy(BY_PORT, "--protect").unwrap();
+    swarm.drop_label("stack.host");
+    swarm.deploy(BY_PORT, "").unwrap();
     let before = swarm.facts.deployed.clone();
     assert!(is_tied(&swarm, "proxy") && hosts(&swarm, "web").is_empty());
-    assert!(!swarm.said.contains("--spread"), "{}", swarm.said);
-    has(
-        &swarm.deploy(BY_PORT, "--spread=false").unwrap_err(),
-        "upgrade them first",
-    );
-
-    swarm.facts.swarm.keeps_together = true;
     swarm.deploy(BY_PORT, "").unwrap();
     assert_eq!(swarm.facts.deployed, before);
     has(&swarm.said, "deploy with `--spread=false`");
@@ -84,8 +73,6 @@ fn a_stack_from_before_the_upgrade_is_unchanged_until_it_is_gathered() {
         for (old, new) in before.iter().zip(&swarm.facts.deployed) {
             assert_eq!(old.spec.task_template, new.spec.task_template);
         }
-        // An older node that joins later changes nothing.
-        swarm.facts.swarm.keeps_together = false;
     }
 }
 
@@ -104,7 +91,7 @@ fn services_that_meet_on_their_host_stay_together_also_in_a_spread_stack() {
         (both("/var/run:/s", "/run/app:/s"), false),
         (both("'/run/app:/s:ro'", "'/run/app:/s:ro'"), false),
     ] {
-        let mut swarm = upgraded(&[]);
+        let mut swarm = Swarm::with(&[]);
         swarm.deploy(&file, "--protect").unwrap();
         assert_eq!(hosts(&swarm, "proxy web"), "shared shared");
         assert!(
@@ -118,27 +105,21 @@ fn services_that_meet_on_their_host_stay_together_also_in_a_spread_stack() {
             "{file}"
         );
     }
-    // A mount would replace the tasks of an existing stack, and could not keep replicas with another service.
+    // A mount could not keep replicas with another service.
     let replicas = "proxy: {image: i, volumes: ['memory:/run'], deploy: {replicas: 2}}";
-    for (mut swarm, file) in [
-        (Swarm::with(&[]), both("memory:/run", "memory:/run")),
-        (
-            upgraded(&[]),
-            format!("{replicas}, {}", service("web", "memory:/run")),
-        ),
-    ] {
-        let refusal = swarm.deploy(&file, "--protect").unwrap_err();
-        has(&refusal, "share app_memory only with the tasks of web");
-        for flags in ["--protect --accept=proxy:shared-socket", ""] {
-            swarm.deploy(&file, flags).unwrap();
-            assert!(!is_tied(&swarm, "web"));
-        }
+    let file = format!("{replicas}, {}", service("web", "memory:/run"));
+    let mut swarm = Swarm::with(&[]);
+    let refusal = swarm.deploy(&file, "--protect").unwrap_err();
+    has(&refusal, "share app_memory only with the tasks of web");
+    for flags in ["--protect --accept=proxy:shared-socket", ""] {
+        swarm.deploy(&file, flags).unwrap();
+        assert!(!is_tied(&swarm, "web"));
     }
 }
 
 #[test]
 fn a_path_outside_the_project_gets_one_warning() {
-    let mut swarm = upgraded(&["../keys/k=1", "conf/a=2"]);
+    let mut swarm = Swarm::with(&["../keys/k=1", "conf/a=2"]);
     let web = service(
         "web",
         "'../keys:/keys:ro', ../certs:/certs, './conf:/conf:ro', ./data:/data",

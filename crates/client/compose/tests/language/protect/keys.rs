@@ -99,13 +99,13 @@ fn an_only_replica_keeps_its_host_name_and_no_template_changes_for_that() {
     let mut swarm = Swarm::with(&[]);
     let db = service("db", "named:/data");
     swarm.deploy(&db, "--protect").unwrap();
-    assert_eq!(swarm.label("db", "stack.hostname"), "");
+    swarm.drop_label("stack.hostname");
     let template = swarm.spec("db").task_template.clone();
 
-    swarm.facts.swarm.host_names = Some(vec![
+    swarm.facts.swarm.host_names = vec![
         known("db", "running", "named"),
         known("web", "migrated", "-"),
-    ]);
+    ];
     let others = "web: {image: i}, new: {image: i}, many: {image: i, scale: 2}, own: {image: i, hostname: a}";
     swarm.deploy(&format!("{db}, {others}"), "").unwrap();
     assert_eq!(swarm.spec("db").task_template, template);
@@ -119,10 +119,10 @@ fn a_renamed_service_keeps_the_host_name_that_its_data_knows() {
     let name_of = |volumes: &str, exists: &str| {
         let mut swarm = Swarm::with(&[]);
         swarm.facts.swarm.volumes = vec![exists.into()];
-        swarm.facts.swarm.host_names = Some(vec![
+        swarm.facts.swarm.host_names = vec![
             known("cache", "other", "gone"),
             known("db", "first", "named"),
-        ]);
+        ];
         swarm
             .deploy(&service("postgres", volumes), "--protect")
             .unwrap();
@@ -169,8 +169,5 @@ fn nodes_learn_which_uploads_the_file_mounts_writable() {
     let mut swarm = Swarm::with(&["a=1", "b=2", "data/c=3"]);
     let web = service("web", "./a:/a, './b:/b:ro', ./data:/data");
     swarm.deploy(&web, "--protect").unwrap();
-    assert_eq!(swarm.label("web", "stack.writable"), "");
-    swarm.facts.swarm.host_names = Some(Vec::new());
-    swarm.deploy(&web, "").unwrap();
     assert_eq!(swarm.label("web", "stack.writable"), r#"["/a"]"#);
 }

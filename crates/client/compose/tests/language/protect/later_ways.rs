@@ -130,7 +130,7 @@ fn only_a_directory_inside_of_a_running_mount_loses_nothing_if_it_has_no_file() 
         let loss = &swarm.losses[0];
         let expected = path.map(|it| ("app_db".to_owned(), it.to_owned()));
         assert_eq!(loss.unless_empty, expected, "{story}");
-        let other = loss.otherwise.as_ref().map(ToString::to_string);
+        let other = loss.otherwise.as_ref().map(|it| it.lines().join(" "));
         let is_whole = other.map(|it| it.contains("`starling volume export app_named | "));
         assert_eq!(is_whole, has_other.then_some(true), "{story}");
     }

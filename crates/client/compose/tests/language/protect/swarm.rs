@@ -336,6 +336,17 @@ impl Swarm {
         };
         let left = self.facts.deployed.iter().filter(|it| is_left_alone(it));
         self.facts.deployed = deployed.chain(left.cloned()).collect();
+        for Service { spec, .. } in &self.facts.deployed {
+            let name = spec.labels.get("starling.stack.hostname");
+            self.facts
+                .swarm
+                .host_names
+                .extend(name.map(|name| api_types::stack::StackHostName {
+                    service: spec.name.clone(),
+                    name: name.clone(),
+                    ..Default::default()
+                }));
+        }
         Ok(())
     }
 
@@ -351,6 +362,13 @@ impl Swarm {
         let cures = lines.filter_map(|it| it.rsplit('`').nth(1));
         let cures = Vec::from_iter(cures.map(|it| it.replace(" .", "=."))).join(" ");
         self.deploy(services, &format!("{flags} {cures}")).unwrap();
+    }
+
+    /// Leaves the stack as a release without the label `starling.KEY` has deployed it.
+    pub(super) fn drop_label(&mut self, key: &str) {
+        for service in &mut self.facts.deployed {
+            service.spec.labels.remove(&format!("starling.{key}"));
+        }
     }
 
     pub(super) fn spec(&self, service: &str) -> &ServiceSpec {
