@@ -1,15 +1,14 @@
 //! In-memory backends. They store objects, check versions and names as the real store does, and record the requests
 //! that they receive.
 
+mod volumes;
+
 use api::Api;
-use api::backend::{
-    Error, Host, Init, Join, ListedVolume, Local, LocalState, Swarm, Volumes, WantedLine,
-    WantedVolume,
-};
+use api::backend::{Error, Host, Init, Join, Local, LocalState, Swarm, WantedLine};
 use api::events::EventHub;
 use api_types::swarm::TlsInfo;
 use api_types::system;
-use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
+use api_types::volume::Volume;
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
@@ -701,70 +700,6 @@ impl Swarm for Fake {
             trust_root: cluster.ca.cert_pem.clone(),
             ..Default::default()
         }
-    }
-}
-
-fn no_volume(name: &str) -> Error {
-    Error::Status(StatusCode::NOT_FOUND, format!("get {name}: no such volume"))
-}
-
-#[async_trait]
-impl Volumes for Fake {
-    async fn list(&self) -> Result<Vec<ListedVolume>, Error> {
-        let panics = self.state().panics;
-        assert!(!panics, "hunter2");
-        let state = self.state();
-        let listed = state.volumes.values().map(|volume| ListedVolume {
-            volume: volume.clone(),
-            in_use: volume.name == "used",
-        });
-        Ok(listed.collect())
-    }
-    async fn inspect(&self, name: &str) -> Result<Volume, Error> {
-        self.state()
-            .volumes
-            .get(name)
-            .cloned()
-            .ok_or_else(|| no_volume(name))
-    }
-    async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, Error> {
-        let volume = Volume {
-            name: request.name.clone(),
-            driver: "local".into(),
-            labels: Some(request.labels),
-            scope: "local".into(),
-            ..Default::default()
-        };
-        self.state().volumes.insert(request.name, volume.clone());
-        Ok(volume)
-    }
-    async fn remove(&self, name: &str, force: bool) -> Result<(), Error> {
-        if name == "used" {
-            return Err(Error::Status(
-                StatusCode::CONFLICT,
-                "remove used: volume is in use".into(),
-            ));
-        }
-        let removed = self.state().volumes.remove(name);
-        if removed.is_none() && !force {
-            return Err(no_volume(name));
-        }
-        Ok(())
-    }
-    async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, Error> {
-        let mut state = self.state();
-        let gone: Vec<_> = state
-            .volumes
-            .values()
-            .filter(|v| v.name != "used" && wanted(v))
-            .map(|v| v.name.clone())
-            .collect();
-        state.volumes.retain(|name, _| !gone.contains(name));
-        Ok(VolumePruneResponse {
-            warnings: Vec::new(),
-            volumes_deleted: Some(gone),
-            space_reclaimed: 7,
-        })
     }
 }
 

@@ -411,24 +411,6 @@ async fn a_viewer_cannot_have_a_key_sent_to_a_node_of_its_choice() {
 }
 
 #[tokio::test]
-async fn an_old_node_is_refused_by_name() {
-    let (server, fake) = swarm().await;
-    let beta = fake.state().nodes[1].node.description.clone();
-    let old = beta.map(|it| model::NodeDescription {
-        features: Default::default(),
-        ..it
-    });
-    Arc::make_mut(&mut fake.state().nodes[1].node).description = old;
-    let refusal = server.post("/volume-backups/data/restore", json!({})).await;
-    assert!(refusal.expect(409).message().starts_with("node beta runs"));
-    server
-        .get("/volume-backups/data/list?node=beta")
-        .await
-        .expect(409);
-    server.get("/volume-backups/data/list").await.expect(200);
-}
-
-#[tokio::test]
 async fn a_restore_takes_the_claim_of_a_lost_node_only_with_force_and_after_the_last_line() {
     let (server, fake) = swarm().await;
     Arc::make_mut(&mut fake.state().claims[0]).node = "n1".into();

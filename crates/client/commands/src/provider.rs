@@ -51,8 +51,8 @@ The token is stored like a secret, and is never shown again. An existing provide
 --zone and --record replace their lists, and an empty value clears one. A record that exists is overwritten.
 
 Examples:
-  starling provider set dns --template cloudflare --token-file ~/.keys/token.txt \\
-    --zone example.com
+  starling provider set dns --template cloudflare --zone example.com \\
+    --token-file ~/.keys/token.txt
   starling provider set dns --record shop.example.com";
 
 const LAYOUT: Layout = Layout {

@@ -207,7 +207,7 @@ impl Features {
         self.rows & feature.bit() != 0
     }
 
-    /// Whether all of `others` are in the set, and its release is no older.
+    /// Whether all of `others` are in the set, and its release is at least as new.
     pub fn has_all(self, others: Features) -> bool {
         covers(self.word, others.word) && self.rows & others.rows == others.rows
     }

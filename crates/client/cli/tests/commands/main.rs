@@ -46,7 +46,17 @@ fn run_at(host: &str, args: &[&str]) -> RunResult {
 fn run_in(environment: &Environment, args: &[&str]) -> RunResult {
     let (out, err) = (Output::default(), Output::default());
     let words: Vec<_> = ["starling"].iter().chain(args).map(Into::into).collect();
-    let matches = cli::read(&words).unwrap();
+    let matches = match cli::read(&words) {
+        Ok(matches) => matches,
+        Err(usage) => {
+            let (code, err) = (usage.exit_code(), usage.to_string());
+            return RunResult {
+                code,
+                out: String::new(),
+                err,
+            };
+        }
+    };
     let code = cli::run_in(
         &matches,
         environment,

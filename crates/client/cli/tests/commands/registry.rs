@@ -30,7 +30,7 @@ fn registry(name: &str) -> Daemon {
             path if path.starts_with("/distribution") => {
                 json(r#"{"Descriptor":{"digest":"sha256:bb"}}"#)
             }
-            "/services/create" => json(r#"{"ID":"s1","Warnings":null}"#),
+            "/services/create?knownLabels=1" => json(r#"{"ID":"s1","Warnings":null}"#),
             other => error(404, other),
         }
     })

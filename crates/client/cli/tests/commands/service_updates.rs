@@ -12,7 +12,7 @@ fn create_pins_the_image_and_prints_the_id() {
             r#"{"Descriptor":{"mediaType":"x","digest":"sha256:bb","size":1},"Platforms":[{"architecture":"amd64","os":"linux"}]}"#,
         ),
         "/networks/host?scope=swarm" => json(r#"{"Name":"host","Id":"h0st"}"#),
-        "/services/create" => MockResponse {
+        "/services/create?knownLabels=1" => MockResponse {
             status: 201,
             ..json(r#"{"ID":"s1","Warnings":["careful"]}"#)
         },
@@ -40,7 +40,7 @@ fn create_pins_the_image_and_prints_the_id() {
         [
             "GET /networks/host?scope=swarm",
             "GET /distribution/nginx:latest/json",
-            "POST /services/create"
+            "POST /services/create?knownLabels=1"
         ]
     );
     assert_eq!(
@@ -52,7 +52,7 @@ fn create_pins_the_image_and_prints_the_id() {
 #[test]
 fn a_failed_digest_lookup_is_only_a_warning() {
     let daemon = start("unpinned", |request| match request.path.as_str() {
-        "/services/create" => MockResponse {
+        "/services/create?knownLabels=1" => MockResponse {
             status: 201,
             ..json(r#"{"ID":"s1","Warnings":null}"#)
         },
@@ -86,7 +86,7 @@ fn credentials_are_sent_only_with_registry_auth() {
         daemon.authenticated_requests(),
         [
             "GET /distribution/nginx:latest/json e30=",
-            "POST /services/create e30="
+            "POST /services/create?knownLabels=1 e30="
         ]
     );
     assert_success(&run(
@@ -95,7 +95,7 @@ fn credentials_are_sent_only_with_registry_auth() {
     ));
     assert_eq!(
         daemon.request_lines().last().unwrap(),
-        "POST /services/s1/update?version=11"
+        "POST /services/s1/update?knownLabels=1&version=11"
     );
 }
 
@@ -112,7 +112,7 @@ fn force_increments_force_update() {
         daemon.request_lines(),
         [
             "GET /services/web?insertDefaults=false",
-            "POST /services/s1/update?registryAuthFrom=spec&version=11"
+            "POST /services/s1/update?registryAuthFrom=spec&knownLabels=1&version=11"
         ]
     );
     assert_eq!(
@@ -140,7 +140,7 @@ fn scale_and_rollback() {
     );
     assert_eq!(
         daemon.request_lines()[1],
-        "POST /services/s1/update?version=11"
+        "POST /services/s1/update?knownLabels=1&version=11"
     );
     assert!(daemon.last_body("POST").contains(r#""Replicas":5"#));
     assert_success(&run(
@@ -149,7 +149,7 @@ fn scale_and_rollback() {
     ));
     assert_eq!(
         daemon.request_lines().last().unwrap(),
-        "POST /services/s1/update?rollback=previous&version=11"
+        "POST /services/s1/update?rollback=previous&knownLabels=1&version=11"
     );
     let cmd = run(
         &daemon,

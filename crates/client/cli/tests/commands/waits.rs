@@ -50,8 +50,10 @@ fn fast_requests_are_not_reported() {
 fn a_global_service_without_an_eligible_node_ends_the_wait() {
     const AGENT: &str = r#"{"ID":"s1","Version":{"Index":3},"Spec":{"Name":"agent","Mode":{"Global":{}},"TaskTemplate":{"Placement":{"Constraints":["node.labels.disk==ssd"]}}}}"#;
     let daemon = start("nowhere", |request| match request.path.as_str() {
-        "/services/create" => json(r#"{"ID":"s1","Warnings":null}"#),
-        "/services/s1/update?registryAuthFrom=spec&dryRun=1&version=3" => json(r#"{"Version":3}"#),
+        "/services/create?knownLabels=1" => json(r#"{"ID":"s1","Warnings":null}"#),
+        "/services/s1/update?registryAuthFrom=spec&dryRun=1&knownLabels=1&version=3" => {
+            json(r#"{"Version":3}"#)
+        }
         path if path.starts_with("/services/s1?") => json(AGENT),
         path if path.starts_with("/tasks?") => json("[]"),
         "/nodes" => json(
@@ -75,7 +77,7 @@ fn no_dry_run_is_sent_to_a_docker_daemon() {
     let seen = version_requested.clone();
     let daemon = super::daemon::start_as("Docker/26.1.5 (linux)", "docker", move |request| {
         match request.path.as_str() {
-            "/services/create" => json(r#"{"ID":"s1","Warnings":null}"#),
+            "/services/create?knownLabels=1" => json(r#"{"ID":"s1","Warnings":null}"#),
             "/version" => {
                 seen.store(true, Ordering::SeqCst);
                 json(r#"{"Platform":{"Name":"Docker Engine - Community"}}"#)

@@ -4,4 +4,5 @@ mod decode;
 mod filters;
 mod golden;
 mod reason;
+mod release;
 mod time;

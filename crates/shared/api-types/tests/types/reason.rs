@@ -10,9 +10,9 @@ use notation::reason::{Code, Field, ImageReason, Reason};
 #[test]
 fn a_value_decides_whatever_the_message_says() {
     let update = |json: &str| from_json::<UpdateStatus>(json.as_bytes()).unwrap();
-    assert!(update(r#"{"Message":"after db","Reason":"dependency"}"#).is_held());
-    assert!(update(r#"{"Message":"waits for db to be started"}"#).is_held());
-    assert!(!update(r#"{"Message":"waits for the night","Reason":"window"}"#).is_held());
+    assert!(update(r#"{"Message":"after db","Reason":"dependency"}"#).awaits_dependency());
+    assert!(update(r#"{"Message":"waits for db to be started"}"#).awaits_dependency());
+    assert!(!update(r#"{"Message":"waits for the night","Reason":"window"}"#).awaits_dependency());
 
     let sent: ImageNote = from_json(br#"{"Reason":"kept","Message":"as before"}"#).unwrap();
     let kept = Some(ImageReason::Kept);

@@ -290,7 +290,11 @@ fn a_request_that_cannot_be_served_is_refused_with_the_reason() {
     h.start(writer("db", &["data"], &[]));
     h.start(on(&writer("old", &["old"], &[]), "c"));
     assert!(h.ask_backup("none").contains("has no claim"));
-    assert!(h.ask_backup("old").contains("node host-c runs a version"));
+    h.store_as_old("c");
+    assert!(
+        h.ask_backup("old")
+            .contains("node host-c runs starling 0.6.0")
+    );
     let cancel = VolumeBackupChange::Cancel("data".into());
     assert!(h.ask_backups(cancel).contains("is not being backed up"));
     let (volume, policy) = ("data".into(), Policy::default());

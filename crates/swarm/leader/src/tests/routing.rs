@@ -18,6 +18,7 @@ pub(super) fn current(nodes: &[&str]) -> Harness {
         h.upgraded.insert(id.clone());
         h.answering.insert(id.clone());
         h.supervised.insert(id.clone());
+        h.agents.get_mut(&id).unwrap().updates.clear();
         h.connect(&id);
         h.settle();
     }
@@ -382,16 +383,6 @@ fn an_unready_task_is_not_picked_and_keeps_running() {
         );
         assert_eq!(h.running(&web), tasks);
     }
-}
-
-#[test]
-fn an_older_log_format_does_not_record_that_a_task_is_unready() {
-    let mut h = Harness::new(&["a"]);
-    let web = h.create(replicated("web", 1));
-    h.settle();
-    let (task, index) = (h.running(&web).pop_first().unwrap(), h.store.index());
-    report_unready(&mut h, &task, true);
-    assert_eq!(h.store.index(), index);
 }
 
 #[test]

@@ -241,18 +241,18 @@ fn a_rollback_returns_all_services_together_and_runs_no_job() {
             plan.replace.len(),
             plan.fails
         ),
-        (1, 1, 1, false),
+        (1, 0, 1, false),
         "{plan:?}"
     );
-    assert_eq!(plan.unchanged, 2, "db and migrate");
+    assert_eq!(plan.unchanged, 3, "db, migrate, and new, which leaves later");
     h.send(write);
     assert_eq!(h.queue.len(), 1);
     h.commit();
-    assert_eq!(
-        images(&h),
-        "db=v1 migrate=v2 nightly=v1 old=v1 seed=v1 web=v1"
-    );
+    let returned = "db=v1 migrate=v2 new=v2 nightly=v1 old=v1 seed=v1 web=v1";
+    assert_eq!(images(&h), returned);
+    // A service that leaves stays until the others run.
     h.advance(LONG);
+    assert_eq!(images(&h), returned.replace("new=v2 ", ""));
     assert_eq!(
         history(&h),
         "deploy succeeded, deploy succeeded, found succeeded, rollback succeeded"

@@ -43,7 +43,7 @@ impl VersionHold {
     /// Checks the daemon's setting before anything is written. A hold below the floor is ignored if it has ended.
     ///
     /// # Errors
-    /// If it has not: this version cannot keep the way back that the operator has asked for.
+    /// If it has not: this version could not return to the release that the operator has named.
     pub fn check(data_root: &Path, held: Release) -> Result<(), String> {
         let version = held.version();
         let stored = std::fs::read_to_string(data_root.join(FILE));
@@ -53,7 +53,7 @@ impl VersionHold {
         }
         let oldest = Release::OLDEST_HOLD.version();
         Err(format!(
-            "hold-version is {version}, but this version can only keep the way back to {oldest}: remove that setting, or install {oldest} and {END_HOLD}"
+            "hold-version is {version}, but this version can only return to {oldest}: remove that setting, or install {oldest} and {END_HOLD}"
         ))
     }
 

@@ -28,7 +28,10 @@ fn writes(spec: &mut ServiceSpec) {
 
 /// Claims are on.
 fn world() -> World {
-    let mut world = World::with_nodes(&["n1", "n2"]);
+    with_claims(World::with_nodes(&["n1", "n2"]))
+}
+
+fn with_claims(mut world: World) -> World {
     let cluster = world.store.cluster().unwrap();
     let (if_version, mut spec) = (cluster.meta.version, cluster.spec.clone());
     spec.volume_claims = true;
@@ -149,9 +152,9 @@ fn only_a_reader_follows_a_marked_claim_to_another_node() {
         (true, "n1", ClaimState::Marked, false),
         (false, "n2", ClaimState::Marked, false),
     ] {
-        let mut world = world();
+        let mut world = World::with_nodes(&["n1", "n2"]);
         world.create(1, |s| mount(s, "data", read_only));
-        let before = world.ids();
+        let (before, mut world) = (world.ids(), with_claims(world));
         world.claim(node, "m", state);
         world.settle();
         assert_eq!(world.ids() != before, moves);

@@ -200,7 +200,7 @@ fn an_upload_must_stay_readable_and_complete() {
     assert_eq!(found("", 33, &[("key", 0o644, same)]), "");
     assert_eq!(found("", 0, &[("key", 0o600, same)]), "");
     assert_eq!(found("33", 33, &[("key", 0o600, same)]), "");
-    assert_eq!(found("", 0, &[("key", 0o600, "AAAA")]), "warning");
+    assert_eq!(found("", 0, &[("key", 0o600, "AAAA")]), "/conf");
     assert_eq!(found("", 0, &[]), "/conf");
 }
 

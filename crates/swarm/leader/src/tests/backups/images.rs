@@ -89,6 +89,7 @@ fn each_holder_stores_its_images_and_the_leaders_node_comes_first() {
 #[test]
 fn an_image_that_no_suitable_node_has_causes_no_order() {
     let mut case = Case::new(&[("a", "1"), ("c", "2")]);
+    case.h.cut_off("c");
     assert_eq!(case.ordered(), "a");
     case.finish(&["1"], "");
     assert_eq!(case.decide(), Next::Wait(Some(case.h.now + CHECK_PERIOD)));

@@ -72,10 +72,3 @@ fn a_new_volume_is_read_back_and_saved_again_after_its_initialization() {
         "{all}"
     );
 }
-
-#[test]
-fn auto_needs_current_nodes() {
-    let write = Write::CreateService(Arc::new(labeled(db(1), &[(BACKUP_LABEL, "every=auto")])));
-    let error = harness().execute(write).unwrap_err().to_string();
-    assert!(error.contains("every=auto"), "{error}");
-}

@@ -52,8 +52,9 @@ fn a_volume_whose_backup_is_dated_in_the_future_is_backed_up_at_once() {
     h.tell_backup("data", stored());
     assert_eq!(h.backup_phase("data"), None);
     h.correct_clock();
+    assert!(h.backups("data").is_overdue(h.now));
     h.tell_backup("data", stored());
-    assert_eq!(h.backups("data").next_run(h.now), Some(h.now + HOUR));
+    assert!(!h.backups("data").is_overdue(h.now));
 }
 
 #[test]
@@ -166,14 +167,7 @@ fn set_up() -> Write {
 }
 
 #[test]
-fn one_setup_needs_new_managers_and_replaces_a_schedule_with_keys_of_age() {
-    let refusal = |h: &mut Harness| {
-        let before = h.store.cluster().cloned();
-        let refusal = h.execute(set_up()).unwrap_err().to_string();
-        assert_eq!(h.store.cluster().cloned(), before);
-        refusal
-    };
-    assert!(refusal(&mut harness()).contains("does not know 'starling backup set'"));
+fn a_setup_replaces_a_schedule_with_keys_of_age() {
     let mut h = harness();
     h.schedule_hourly(false);
     h.execute(set_up()).unwrap();

@@ -162,7 +162,17 @@ fn a_retired_copy_or_another_volume_proves_nothing() {
         copy.follows = h.ordered_chain();
         edit(&mut copy);
         h.has("a", &[copy]);
-        assert_eq!(h.orders_of("b"), []);
+        let orders = h.orders_of("b");
+        assert!(
+            matches!(
+                orders[..],
+                [Order::Retire {
+                    fate: model::volume::moves::Fate::Kept,
+                    ..
+                }]
+            ),
+            "{orders:?}"
+        );
     }
 }
 

@@ -24,6 +24,8 @@ fn a_move_is_done_after_a_minute_even_if_its_task_does_not_run() {
     let (mut h, _) = harness_with_db();
     h.agents.get_mut("b").unwrap().fails = true;
     h.move_until(Phase::Starting, "b");
+    // Otherwise the volume would return.
+    h.set_availability("a", Availability::Drain);
     h.advance(Duration::from_secs(60));
     let moved = h.moved("data");
     assert_eq!(

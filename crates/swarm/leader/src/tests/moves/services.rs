@@ -102,7 +102,12 @@ fn the_last_check_adds_up_the_reservations_of_the_stopped_tasks() {
     let (mut h, _) = harness_with_db();
     let readers = h.start(reserving(&mounting(&replicated("reader", 2), "data", true)));
     h.move_until(Phase::Finishing, "b");
-    h.start(reserving(&on(&replicated("large", 1), "b")));
+    let mut description = Box::new(description("b"));
+    description.resources.nano_cpus = 40_000_000_000;
+    h.write(vec![Change::SetNodeDescription {
+        id: "b".into(),
+        description,
+    }]);
     h.tell("b", "data", copied(Pass::Last));
     let error = h.moved("data").error;
     assert!(error.contains("insufficient resources"), "{error}");

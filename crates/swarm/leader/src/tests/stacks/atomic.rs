@@ -229,7 +229,9 @@ fn a_stack_that_is_being_removed_is_not_returned() {
     let mut h = start();
     deploy(&mut h, &[app("web", "v1"), app("old", "v1")], &[]);
     atomic(&mut h, &[app("web", "v2"), pending("new")], &["old"]);
-    h.execute(Write::RemoveService(id(&h, "web"))).unwrap();
+    for name in ["web", "old"] {
+        h.execute(Write::RemoveService(id(&h, name))).unwrap();
+    }
     h.advance(LONG * 2);
     assert_eq!(
         (history(&h).as_str(), images(&h).as_str()),
@@ -278,7 +280,7 @@ fn the_network_that_a_return_needs_cannot_be_removed() {
         ..app("old", "v1")
     };
     deploy(&mut h, &[old], &[]);
-    atomic(&mut h, &[pending("new")], &["old"]);
+    atomic(&mut h, &[app("old", "v2"), pending("new")], &[]);
     h.advance(LONG / 2);
     refused(
         &mut h,

@@ -28,6 +28,7 @@ fn a_deployer_deploys_and_rolls_back_only_its_stack() {
     }
     let write = request(&h, StackAction::Rollback(1));
     ask(&mut h, write).unwrap();
+    h.advance(LONG);
     assert_eq!(
         (images(&h).as_str(), shop(&h).last().unwrap().user.as_str()),
         ("a=v1", "ci")

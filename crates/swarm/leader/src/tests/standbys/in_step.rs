@@ -139,7 +139,7 @@ fn a_restarted_standby_has_the_commits_but_perhaps_not_the_writes() {
         assert_eq!(s.claim().node.as_str(), primary);
         if mode == "write" {
             let obstacle = s.status().obstacle;
-            assert!(obstacle.contains("is not in step"), "{obstacle}");
+            assert!(obstacle.contains("may lack writes of host-a"), "{obstacle}");
         }
     }
 }

@@ -243,7 +243,10 @@ fn tasks_are_replaced_as_their_specs_say() {
         ),
     ] {
         let mut s = Swarm::with(AUTO);
+        // Without a measured start, the health check gives the estimate.
+        s.h.replay_as(Release::V0_6);
         s.h.start(spec);
+        s.h.raise_to_floor();
         let effect = s.first_effect("web");
         assert!(
             (effect.bound, effect.needs_person) == (seconds.map(Duration::from_secs), needs_person)
