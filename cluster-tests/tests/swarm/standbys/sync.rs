@@ -163,12 +163,16 @@ fn a_lost_host_loses_no_commit_and_only_a_standby_in_step_takes_over() -> Result
             second.crash()?;
             first.start()?;
             db.shows("swarm doctor", &format!("{} is not in step", first.name()))?;
-            // The leader refuses this itself, whatever a client has checked.
-            eventually("the failover is refused", DEADLINE, || {
-                let api = db.0.cluster.host("m1").api();
-                let answer = api.post("/swarm/claims/data/failover", &serde_json::json!({}));
-                let refusal = answer.err().map(|it| format!("{it:#}")).unwrap_or_default();
-                ensure!(refusal.contains("may lack commits"), "{refusal}");
+            // The leader gives it up, whatever a client has checked.
+            let api = db.0.cluster.host("m1").api();
+            eventually("the request", DEADLINE, || {
+                api.post("/swarm/claims/data/failover", &serde_json::json!({}))
+            })?;
+            eventually("the failover has failed", DEADLINE, || {
+                let listed = api.get("/volumes?claims=1")?;
+                let failover = &listed["Starling"]["Claims"][0]["Standbys"]["Failover"];
+                let error = failover["Error"].as_str().unwrap_or_default();
+                ensure!(error.contains("may lack commits"), "{failover}");
                 Ok(())
             })?;
             second.start()?;
