@@ -16,8 +16,9 @@ const OPTIONS: [&str; 2] = [
 fn main() {
     // Without such a line, cargo would run this after each change in the package.
     println!("cargo::rerun-if-changed=Cargo.toml");
-    // A debug build should link quickly, and a cross build cannot run the trial program.
-    if variable("PROFILE") == "release" && variable("HOST") == variable("TARGET") {
+    // A debug build and the demo's should link quickly, and a cross build cannot run the trial program.
+    let is_optimized = variable("PROFILE") == "release" && variable("OPT_LEVEL") != "0";
+    if is_optimized && variable("HOST") == variable("TARGET") {
         for option in OPTIONS.into_iter().filter(|option| works(option)) {
             println!("cargo::rustc-link-arg-bins={option}");
         }
