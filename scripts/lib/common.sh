@@ -79,7 +79,6 @@ have() {
     pdns-backend-sqlite3) [ -d /usr/share/pdns-backend-sqlite3 ] ;;
     python3-psycopg2 | python3-pymysql) [ -d "/usr/lib/python3/dist-packages/${1#python3-}" ] ;;
     python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
-    redis-cli) echo redis-tools ;;
     seccomp-profile) [ -f /usr/share/containers/seccomp.json ] ;;
     *) command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] ;;
     esac
@@ -102,6 +101,7 @@ package_of() {
     wirefilter) echo vde-wirefilter ;;
     prlimit) echo util-linux ;;
     promtool) if apt-cache show promtool >/dev/null 2>&1; then echo promtool; else echo prometheus; fi ;;
+    redis-cli) echo redis-tools ;;
     script) echo bsdutils ;;
     seccomp-profile) echo golang-github-containers-common ;;
     ssh-agent) echo openssh-client ;;
