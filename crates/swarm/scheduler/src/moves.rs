@@ -141,14 +141,13 @@ pub fn tied_volumes(view: &Store, claims: &[&Claim]) -> BTreeSet<String> {
     for mounter in &all {
         if let Some(stack) = view.sharing_host(mounter.service) {
             let own = mounter.failing_over_together();
-            // A large group keeps the volumes that have left the stack.
+            // A group keeps the volumes that have left the stack.
             let states = own
                 .iter()
                 .filter_map(|it| view.claim(it)?.standbys.as_deref());
-            let kept = states
-                .filter(|it| !it.members.is_empty())
-                .take(1)
-                .flat_map(|it| &it.volumes);
+            let states = states.filter(|it| !it.members.is_empty());
+            let parts = BTreeMap::from_iter(states.map(|it| (&it.term, &it.volumes)));
+            let kept = parts.into_values().flatten();
             let volumes = own.iter().copied().chain(kept);
             (of_stacks.entry(stack).or_default()).extend(volumes.filter(is_there));
         }

@@ -1,12 +1,14 @@
 //! An operator's request for a failover.
 
 use super::moves::{known_claim, refuse_if};
-use super::{Planned, RequestContext, precondition};
+use super::{Planned, Rejected, RequestContext, precondition};
 use crate::volumes::standbys::{is_listed, misfit, unsuited, verdict};
 use model::control::Written;
 use model::volume::standby::{STANDBY_LABEL, StandbyChange};
-use model::{Change, Intent, MoveId, NodeId, NodeState};
+use model::{Change, Claim, Intent, MoveId, NodeId, NodeState};
+use std::collections::BTreeSet;
 
+/// Fails over the volume's group, and the other parts of its stack that have a standby on the same node.
 pub(super) fn begin(
     context: &mut RequestContext<'_>,
     volume: &str,
@@ -16,8 +18,30 @@ pub(super) fn begin(
 ) -> Planned {
     let view = context.view;
     let claim = known_claim(view, volume, "failed over")?;
+    let mut changes = of_group(context, claim, to, force, is_impaired)?;
+    let mut standbys = BTreeSet::from_iter(claim.standby_on(to).map(|it| &it.id));
+    for other in scheduler::tied_volumes(view, &[claim]) {
+        let other = known_claim(view, &other, "failed over")?;
+        if other
+            .standby_on(to)
+            .is_some_and(|it| standbys.insert(&it.id))
+        {
+            changes.extend(of_group(context, other, to, force, is_impaired)?);
+        }
+    }
+    Ok((changes, Written::Done))
+}
+
+fn of_group(
+    context: &mut RequestContext<'_>,
+    claim: &Claim,
+    to: &NodeId,
+    force: bool,
+    is_impaired: bool,
+) -> Result<Vec<Change>, Rejected> {
+    let (view, volume) = (context.view, &claim.volume);
     if claim.failing_over().is_some_and(|it| it.to.node == *to) {
-        return Ok((Vec::new(), Written::Done));
+        return Ok(Vec::new());
     }
     let (Some(state), Some(member), Some(node)) =
         (&claim.standbys, claim.standby_on(to), view.node(to))
@@ -73,5 +97,5 @@ pub(super) fn begin(
     };
     let mut changes = Vec::from_iter(super::claims::end_failover(claim));
     changes.push(Change::Standbys(begin));
-    Ok((changes, Written::Done))
+    Ok(changes)
 }

@@ -1,5 +1,6 @@
 //! Standbys and failovers, with the leader's other loops. The simulator tests the leases.
 
+mod changing_volumes;
 mod disposal;
 mod expiry;
 mod full_hosts;

@@ -10,7 +10,7 @@ use model::task::ResourceRequirements;
 use model::volume::standby::{InStep, Served};
 use notation::mounts::{HOST_LABEL, PROTECTED_LABEL, SHARED_HOST};
 
-const SYNC: &str = "sync=write,failover=auto";
+pub(super) const SYNC: &str = "sync=write,failover=auto";
 
 /// A service of the stack `shop`, as a deploy labels it.
 pub(super) fn member(name: &str, volumes: &str) -> ServiceSpec {
@@ -56,9 +56,14 @@ fn reserving(spec: ServiceSpec, percent: i64) -> ServiceSpec {
 }
 
 /// All copies are large, and each server asks to have its standbys listed.
-fn large(_: &str, orders: &Orders, report: &mut Report) -> bool {
+fn large(node: &str, orders: &Orders, report: &mut Report) -> bool {
     let snapshots = report.copies.iter_mut().flat_map(|it| &mut it.snapshot);
     snapshots.for_each(|it| it.bytes = 1 << 40);
+    listing(node, orders, report)
+}
+
+/// Each server asks to have its standbys listed.
+pub(super) fn listing(_: &str, orders: &Orders, report: &mut Report) -> bool {
     report.served = Vec::from_iter(orders.serve.iter().map(|it| Served {
         volume: it.volume.clone(),
         request: (it.list.standbys != it.members).then(|| InStep {
@@ -76,7 +81,7 @@ impl Swarm {
         Swarm::around(h, "".into())
     }
 
-    fn try_stack(&mut self, specs: &[ServiceSpec]) -> Result<(), String> {
+    pub(super) fn try_stack(&mut self, specs: &[ServiceSpec]) -> Result<(), String> {
         let store = &self.h.store;
         let services = specs.iter().map(|spec| DeployedService {
             version: (store.service_by_name(&spec.name)).map_or(0, |it| it.meta.version),
@@ -117,7 +122,7 @@ impl Swarm {
     }
 
     /// Each group as its volumes, its primary and its standbys, such as `data+uploads:ab`.
-    fn groups(&self) -> String {
+    pub(super) fn groups(&self) -> String {
         let of = |claim: &Arc<Claim>| {
             let state = claim.standbys.as_ref()?;
             let standbys = String::from_iter(state.members.iter().map(|it| it.node.as_str()));
@@ -134,6 +139,10 @@ impl Swarm {
     /// Returns the volumes that have moved.
     fn move_to(&mut self, volume: &str, node: &str) -> String {
         assert_eq!(self.h.ask_move(volume, Some(node)), "");
+        self.finish_moves(node)
+    }
+
+    pub(super) fn finish_moves(&mut self, node: &str) -> String {
         let moving = self.h.store.claims().filter(|it| it.moving().is_some());
         let volumes = Vec::from_iter(moving.map(|it| it.volume.clone()));
         for pass in [Pass::First, Pass::Last] {
@@ -338,7 +347,7 @@ fn an_existing_stack_stays_until_it_is_gathered() {
 }
 
 #[test]
-fn a_new_volume_joins_a_small_group_at_once() {
+fn a_new_volume_joins_a_small_group_with_rounds_at_once() {
     let mut s = Swarm::for_stacks();
     s.stack(&shop());
     s.stack(&[member("cache", "cache")]);

@@ -8,6 +8,7 @@ mod disposal;
 mod failover;
 mod groups;
 mod in_step;
+mod left_behind;
 mod members;
 mod orders;
 mod primary;
@@ -154,6 +155,7 @@ impl Coordinator {
         }
         (decided.proposals).extend(self.replace_stale(view, now, wall));
         let mounters = scheduler::all_mounters(view);
+        (decided.proposals).extend(left_behind::decide(view, &mounters, wall, ids));
         let mut pass = members::Pass::new(view, &groups, now, wall, ids);
         let mut of_parts = BTreeSet::new();
         let wanted = self.join_stacks(view, groups::wanted(view, &mounters), now);

@@ -1,14 +1,17 @@
 //! Joins the groups of a stack that runs on one host.
 //!
-//! A standby's copy has a fixed set of volumes, so a group that gains one has no standby until all are copied again. If
-//! that would take long, the group stays a *part* of its own, with its standbys on the same nodes as the other parts.
-//! They fail over in one step. After that or a move they need new copies anyway, and become one group. For the
-//! same reason, such a group keeps a volume that its service has given up, or whose service has got more replicas.
+//! A standby's copy has a fixed set of volumes, so a group that gains one would have no standby until all are copied again.
+//! It therefore stays a *part* of its own, with its standbys on the same nodes as the other parts. They fail over in one
+//! step. After that or a move they need new copies anyway, and become one group. For the same reason, a group keeps a
+//! volume that its service has given up, or whose service has got more replicas.
+//!
+//! A small group is copied again if its standbys lack the latest writes, because only one snapshot gives all volumes the
+//! same time. So it is during a stack's first deploy, whose volumes begin one after another.
 
 use super::groups::{Group, Wanted, active};
 use super::{Coordinator, REPORT_LIFE};
 use model::actor::STACK_LABEL;
-use model::stack::has_placement;
+use model::stack::{self, has_placement};
 use model::volume::standby::{Member, Standbys};
 use model::{Change, Claim, NodeId, Timestamp};
 use scheduler::{Mounter, VolumeGroups};
@@ -16,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
 
-/// The largest copy that is given up to join its group with others. A link of 1 Gbit/s sends it again in about 10 s.
+/// The largest copy that may be given up to join its group with others. A link of 1 Gbit/s sends it again in about 10 s.
 const MAX_REPEATED_BYTES: u64 = 1 << 30;
 
 /// Whether a group keeps its standbys, although its stack has further volumes.
@@ -36,6 +39,21 @@ fn joined<'a>(groups: &[Wanted<'a>]) -> Wanted<'a> {
         mounters: groups.iter().flat_map(|it| it.mounters.clone()).collect(),
         policy: groups[0].policy,
     }
+}
+
+/// Whether a failover of the group loses no write, so that its volumes need no common snapshot.
+fn has_each_write(wanted: &Wanted<'_>) -> bool {
+    (wanted.policy).is_some_and(|it| it.each_write && !it.allows_older_copies())
+}
+
+/// The largest copy of a stack's volumes that may be given up to join it with others, if any may.
+fn repeatable_bytes(view: &Store, stack: &Wanted<'_>) -> Option<u64> {
+    let is_beginning = |mounter: &&Mounter<'_>| {
+        let history = stack::of(&mounter.spec.labels).and_then(|it| view.stack(it));
+        history.is_some_and(|it| it.open().is_some_and(|open| open.number == 1))
+    };
+    (!has_each_write(stack) || stack.mounters.iter().all(is_beginning))
+        .then_some(MAX_REPEATED_BYTES)
 }
 
 /// The nodes that have standbys of the claims.
@@ -117,7 +135,7 @@ impl Coordinator {
                 && first.node == stack.claims[0].node
                 && group.claims.iter().all(is_in_it)
                 && group.mounters.iter().all(has_no_rules)
-                && self.keeps(view, &first.node, state, now) != Keeps::No
+                && self.keeps(view, stack, state, now) != Keeps::No
         })
     }
 
@@ -137,8 +155,7 @@ impl Coordinator {
             ..whole.clone()
         };
         // Unless its standbys have every write, a service needs one snapshot of all its volumes.
-        let may_divide =
-            (whole.policy).is_some_and(|it| it.each_write && !it.allows_older_copies());
+        let may_divide = has_each_write(&whole);
         let divides = |key| {
             let count = |it: &Wanted<'a>| it.claims.iter().filter(|it| term(it) == key).count();
             groups
@@ -155,7 +172,7 @@ impl Coordinator {
             let recorded = part.recorded().filter(|it| {
                 it.state.policy.is_sync == whole.is_sync() && may_divide || !divides(key)
             });
-            match recorded.map_or(Keeps::No, |it| self.keeps(view, it.node(), it.state, now)) {
+            match recorded.map_or(Keeps::No, |it| self.keeps(view, &whole, it.state, now)) {
                 Keeps::No => rest.extend(part.claims),
                 keeps => {
                     is_decided &= keeps == Keeps::Yes;
@@ -199,18 +216,19 @@ impl Coordinator {
         changes
     }
 
-    fn keeps(&self, view: &Store, primary: &NodeId, state: &Standbys, now: Duration) -> Keeps {
+    fn keeps(&self, view: &Store, stack: &Wanted<'_>, state: &Standbys, now: Duration) -> Keeps {
+        let (primary, limit) = (&stack.claims[0].node, repeatable_bytes(view, stack));
         let reports = || state.members.iter().map(|it| self.report_of(it, now));
-        let is_large = |member: &Member| {
+        let is_worth_keeping = |member: &Member| {
             let snapshot = self.report_of(member, now).and_then(|it| it.snapshot);
-            snapshot.is_some_and(|it| it.bytes > MAX_REPEATED_BYTES)
+            snapshot.is_some_and(|it| limit.is_none_or(|limit| it.bytes > limit))
         };
         let is_new_leader = now < REPORT_LIFE && reports().any(|it| it.is_none());
         if state.members.is_empty() {
             Keeps::No
         } else if is_new_leader || !self.is_intact(view, primary, &state.term, now) {
             Keeps::ForNow
-        } else if state.members.iter().any(is_large) {
+        } else if state.members.iter().any(is_worth_keeping) {
             Keeps::Yes
         } else {
             Keeps::No

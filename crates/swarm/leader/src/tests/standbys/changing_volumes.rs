@@ -1,0 +1,173 @@
+//! A stack on one host stays whole, and keeps its standbys, while its volumes change.
+
+use super::one_host::{SYNC, listing, member};
+use super::*;
+use model::ClaimState;
+use model::stack::{RestorePhase, RestoredVolume, StackAction, StackRestore, StackWrite};
+use model::volume::copies::VolumeCopy;
+
+fn sync(name: &str, volumes: &str) -> ServiceSpec {
+    labelled(member(name, volumes), SYNC)
+}
+
+/// A small stack whose first deploy has ended, with its standby in step.
+fn shop(specs: &[ServiceSpec]) -> Swarm {
+    let mut s = Swarm::for_stacks();
+    s.edit = listing;
+    s.stack(specs);
+    s.pass(30);
+    s
+}
+
+#[test]
+fn the_volumes_of_a_first_deploy_become_one_group() {
+    let late = ServiceSpec {
+        depends_on: vec![model::dependency::Dependency {
+            service: "db".into(),
+            condition: model::dependency::Condition::Healthy,
+        }],
+        ..sync("web", "uploads")
+    };
+    let mut s = Swarm::for_stacks();
+    s.edit = listing;
+    s.h.agents.get_mut("a").unwrap().slow_image = Some("slow");
+    let slow = changed(&sync("db", "data"), |it| it.container.image = "slow".into());
+    s.stack(&[slow, late]);
+    assert_eq!(s.groups(), "data:ab");
+    s.h.agents.get_mut("a").unwrap().slow_image = None;
+    s.pass(60);
+    assert!(s.groups().starts_with("data+uploads:a"), "{}", s.groups());
+}
+
+#[test]
+fn no_commit_is_lost_whenever_the_host_fails_after_a_change_of_volumes() {
+    let changes = [
+        sync("cache", "cache"),
+        sync("db", "data wal"),
+        sync("web", ""),
+        sync("web", "media"),
+    ];
+    for (change, seconds) in changes.iter().flat_map(|it| (0..6).map(move |at| (it, at))) {
+        let mut s = shop(&[sync("db", "data"), sync("web", "uploads")]);
+        let (case, before) = (format!("{} {seconds}", change.name), s.state().clone());
+        s.try_stack(std::slice::from_ref(change)).unwrap();
+        s.pass(seconds);
+        assert!(s.state().lists(&before.members[0]), "{case}");
+        s.lose("a", 40);
+        assert_eq!(s.claim().node.as_str(), "b", "{case}");
+        let failover = s.state().failover.as_ref().unwrap();
+        assert_eq!(failover.age, Some(Duration::ZERO), "{case}");
+
+        // A volume that had no standby yet follows when its host is back.
+        s.h.agents.get_mut("a").unwrap().silent = false;
+        s.h.connect(&"a".into());
+        s.pass(15);
+        s.finish_moves("b");
+        let hosts = s.hosts(&format!("db web {}", change.name));
+        assert_eq!(hosts, "b b b", "{case}");
+    }
+}
+
+#[test]
+fn a_volume_that_no_task_has_used_does_not_keep_its_service_down() {
+    let mut s = shop(&[sync("db", "data")]);
+    s.h.agents.get_mut("a").unwrap().missing_image = Some("next");
+    let next = changed(&sync("db", "data wal"), |it| {
+        it.container.image = "next".into()
+    });
+    s.stack(&[next]);
+    let wal = |s: &Swarm| s.h.store.claim("wal").unwrap().clone();
+    assert_eq!(wal(&s).state, ClaimState::New);
+    s.lose("a", 60);
+    assert_eq!((s.hosts("db"), wal(&s).node.as_str()), ("b".into(), "b"));
+}
+
+#[test]
+fn a_used_volume_without_a_standby_is_never_replaced_by_an_empty_one() {
+    let mut s = shop(&[sync("db", "data")]);
+    s.try_stack(&[sync("db", "data wal")]).unwrap();
+    let wal = |s: &Swarm| s.h.store.claim("wal").unwrap().clone();
+    let before = wal(&s);
+    assert_eq!(before.state, ClaimState::Marked);
+    s.lose("a", 600);
+    assert_eq!((s.hosts("db"), &wal(&s).mark), ("".into(), &before.mark));
+}
+
+#[test]
+fn an_operator_fails_over_all_parts() {
+    let mut s = shop(&[sync("db", "data")]);
+    s.stack(&[sync("web", "uploads")]);
+    assert_eq!(s.groups(), "data:ab uploads:ab");
+    assert_eq!(s.fail_over("b", true), "");
+    let claims = s.h.store.claims();
+    assert_eq!(claims.filter(|it| it.failing_over().is_some()).count(), 2);
+    s.pass(30);
+    assert_eq!(s.hosts("db web"), "b b");
+}
+
+#[test]
+fn an_undo_is_refused_if_it_would_split_the_stack() {
+    let undo = |places: &[(&str, &str)]| {
+        let mut s = shop(&[sync("db", "data wal")]);
+        let former = |volume: &str| VolumeCopy {
+            name: format!("{volume}.retired-1"),
+            mark: format!("former-{volume}"),
+            is_settled: true,
+            ..VolumeCopy::of(s.h.store.claim(volume).unwrap())
+        };
+        let copies = Vec::from_iter(places.iter().map(|it| (it.1, former(it.0))));
+        for node in ["b", "c"] {
+            let own = copies.iter().filter(|it| it.0 == node);
+            s.h.has(node, &Vec::from_iter(own.map(|it| it.1.clone())));
+        }
+        let volumes = copies.into_iter().map(|(_, copy)| {
+            RestoredVolume::new(copy.volume, copy.mark, String::new(), &"a".into())
+        });
+        let write = Write::Stack(StackWrite {
+            name: "shop".into(),
+            after: s.h.store.stack("shop").unwrap().number(),
+            action: StackAction::Restore(Box::new(StackRestore {
+                number: 1,
+                step: 1,
+                phase: RestorePhase::Stopping,
+                volumes: volumes.collect(),
+                ..StackRestore::default()
+            })),
+        });
+        let refusal = s.h.execute(write).err().map(|it| it.to_string());
+        s.pass(15);
+        assert_eq!(s.hosts("db") == "a", refusal.is_some());
+        refusal.unwrap_or_default()
+    };
+    let refusal = undo(&[("data", "c")]);
+    assert!(
+        refusal.ends_with("wal would stay on host-a: first run 'starling volume move data host-c'"),
+        "{refusal}"
+    );
+    let refusal = undo(&[("data", "c"), ("wal", "b")]);
+    assert!(refusal.contains("of volume wal on host-b"), "{refusal}");
+    assert_eq!(undo(&[("data", "c"), ("wal", "c")]), "");
+}
+
+#[test]
+fn each_node_learns_where_the_protected_volumes_are() {
+    let mut s = shop(&[sync("db", "data")]);
+    s.h.start(mounting(&replicated("plain", 1), "plain", false));
+    let known = |s: &Swarm| {
+        let planner = crate::volumes::orders::Planner::default();
+        let all = planner.orders(&s.h.store, |_, _| Default::default());
+        all.of(&"c".into()).clone()
+    };
+    let places = |it: &model::volume::orders::Orders| {
+        String::from_iter(
+            it.protected
+                .iter()
+                .map(|it| format!("{}:{}", it.name, it.host)),
+        )
+    };
+    let before = known(&s);
+    assert_eq!(places(&before), "data:host-a");
+    s.lose("a", 40);
+    assert_eq!(places(&known(&s)), "data:host-b");
+    assert_ne!(known(&s).protected_version, before.protected_version);
+}
