@@ -9,7 +9,7 @@ use crate::{Api, ApiError};
 use api_types::stack_restore as sent;
 use http::{Response, StatusCode};
 use model::control::{Found, Query};
-use model::stack::{RestoredVolume, Stack, StackRestore};
+use model::stack::{RestoredVolume, Stack, StackAction, StackRestore};
 use model::volume::moves::retired_name;
 use model::{NodeState, Timestamp};
 
@@ -154,7 +154,17 @@ pub(crate) async fn begin(call: Call, name: &str) -> Result<Response<Body>, ApiE
             read_json(&call.headers, call.body).await?,
         )?,
     };
-    if !is_dry_run && stack.open_restore() != Some(&next) {
+    if stack.open_restore() == Some(&next) {
+        return Ok(shown(&next));
+    }
+    if is_dry_run {
+        let step = next.step + 1;
+        let action = StackAction::Restore(Box::new(StackRestore {
+            step,
+            ..next.clone()
+        }));
+        super::services::planned(api, stacks::write(name, stack.number(), action)).await?;
+    } else {
         record(api, name, stack.number(), &mut next).await?;
     }
     Ok(shown(&next))

@@ -6,7 +6,7 @@ use crate::requests::{Rejected, RequestContext, in_sequence, invalid, preconditi
 use model::service::RevisionCause;
 use model::stack::{MAX_RESTORED_VOLUMES, RestorePhase, Stack, StackRestore, StackStep};
 use model::{Change, Mode, Service, ServiceSpec};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{MAX_EMPTY_SLOTS, Store};
 
@@ -82,6 +82,43 @@ fn start(view: &Store, restore: &StackRestore) -> Vec<Change> {
     Vec::from_iter(services.filter_map(|it| Some(with_replicas(view, it, it.spec.stopped?, None))))
 }
 
+/// Refuses an undo after which volumes that run together would be on different hosts, or on one that cannot run their
+/// services. The former data stays on the host that had it, also if the volume has moved or failed over since.
+fn ensure_undo_fits(view: &Store, undo: &StackRestore) -> Result<(), Rejected> {
+    let hosts = BTreeMap::from_iter(undo.volumes.iter().filter_map(|volume| {
+        let mut copies = view.copies_of(&volume.name).into_iter();
+        let (node, _) = copies.find(|(_, copy)| copy.mark == volume.source)?;
+        Some((&volume.name, node))
+    }));
+    let mut checked = BTreeSet::new();
+    for (name, node) in &hosts {
+        let claim = view.claim(name).filter(|it| it.node != node.id);
+        let Some(claim) = claim.filter(|_| !checked.contains(*name)) else {
+            continue;
+        };
+        let (tied, host) = (scheduler::tied_volumes(view, &[claim]), node.hostname());
+        let start = format!("the former data of volume {name} is on {host}");
+        let is_apart = |other: &&String| hosts.get(other).is_none_or(|it| it.id != node.id);
+        if let Some(other) = tied.iter().find(is_apart) {
+            return precondition(match hosts.get(other) {
+                Some(third) => format!(
+                    "{start}, and that of volume {other} on {}: restore a time before the last restore",
+                    third.hostname()
+                ),
+                None => format!(
+                    "{start}, but volume {other} would stay on {}: first run 'starling volume move {name} {host}'",
+                    claim.host
+                ),
+            });
+        }
+        if let Some(why) = scheduler::misfit(view, &tied, node) {
+            return precondition(format!("{start}, but {why}"));
+        }
+        checked.extend(tied);
+    }
+    Ok(())
+}
+
 pub(super) fn write(
     context: &RequestContext<'_>,
     stack: &Stack,
@@ -121,6 +158,9 @@ pub(super) fn write(
         };
         if let Some(other) = view.stacks().find(shares) {
             return precondition(in_progress(&other.name));
+        }
+        if next.at.is_none() {
+            ensure_undo_fits(view, &next)?;
         }
     }
     next.stopped = open.map(|it| it.stopped.clone()).unwrap_or_default();
