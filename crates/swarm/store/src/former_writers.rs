@@ -2,7 +2,7 @@
 //!
 //! The new service waits until the task of the former one has ended. A rollback of the former one alone waits while the new
 //! one has the volume. Only services with one replica count, because several replicas write at once anyway. Two that have
-//! run side by side on the volume never wait for each other. A directory of a volume passes in the same way, except by a rollback.
+//! run side by side on the volume never wait for each other. A directory of a volume passes in the same way.
 
 use crate::Store;
 use model::container::MountKind;
@@ -10,6 +10,9 @@ use model::service::{Revision, RevisionCause, UpdateOrder};
 use model::stack::{self, StackCause, StackRevision};
 use model::{Claim, Service, ServiceSpec, Task, TaskSpec, Timestamp};
 use std::path::Path;
+
+/// A volume, and a directory of it.
+type Part<'a> = (&'a str, &'a Path);
 
 fn writes(service: &Service, spec: &ServiceSpec, volume: &str) -> bool {
     let volumes = spec.local_volumes(&service.id);
@@ -54,24 +57,29 @@ fn may_take_over(service: &Service) -> bool {
     service.spec.replicas() == 1 && service.spec.asks_for_protection()
 }
 
-/// The revision that has last given the service the volume; `None` if all that it remembers have it.
-fn gain<'a>(service: &'a Service, volume: &str) -> Option<&'a Revision> {
+/// Whether `spec` writes to this directory of the volume, or to one that contains it.
+fn covers(service: &Service, spec: &ServiceSpec, (volume, directory): Part<'_>) -> bool {
+    let written = written_by_spec(service, spec, volume);
+    written.iter().any(|it| directory.starts_with(it))
+}
+
+/// The revision that has last given the service the directory; `None` if all that it remembers have it.
+fn gain<'a>(service: &'a Service, part: Part<'_>) -> Option<&'a Revision> {
     let history = &service.history;
-    let without = (history.iter()).rposition(|it| !writes(service, &it.spec, volume))?;
+    let without = (history.iter()).rposition(|it| !covers(service, &it.spec, part))?;
     history.get(without + 1)
 }
 
-/// When a rollback has given the service the volume back, if that is why it has it.
-fn regained_at(service: &Service, volume: &str) -> Option<Timestamp> {
-    let is_rollback = |it: &&Revision| {
-        matches!(
-            it.cause,
-            RevisionCause::Rollback(_) | RevisionCause::FailedUpdate
-        )
-    };
-    // Most services have never been rolled back, and this test is cheaper.
-    service.history.iter().find(is_rollback)?;
-    let revision = gain(service, volume).filter(is_rollback)?;
+fn is_rollback(revision: &Revision) -> bool {
+    matches!(
+        revision.cause,
+        RevisionCause::Rollback(_) | RevisionCause::FailedUpdate
+    )
+}
+
+/// When a rollback has given the service the directory back, if that is why it has it.
+fn regained_at(service: &Service, part: Part<'_>) -> Option<Timestamp> {
+    let revision = gain(service, part).filter(|it| is_rollback(it))?;
     Some(revision.created_at)
 }
 
@@ -142,26 +150,37 @@ impl Store {
         })
     }
 
-    /// Whether a rollback has given `service` the volume back, although no deploy has given it to both.
+    /// Whether a rollback has given `service` a directory of the volume back, although no deploy has given it to both.
     fn competes(&self, service: &Service, other: &Service, volume: &str) -> bool {
-        let has_both = |revision: &StackRevision| {
-            [service, other].iter().all(|it| {
-                (revision.service(&it.spec.name)).is_some_and(|then| writes(it, &then.spec, volume))
-            })
+        let Some(stack) = stack::of(&service.spec.labels) else {
+            return false;
         };
-        let deploys = |name| self.stack(name).into_iter().flat_map(|it| &it.revisions);
-        let has_had_it_at =
-            |time| gain(other, volume).map_or(other.meta.created_at, |it| it.created_at) <= time;
-        regained_at(service, volume).is_some_and(has_had_it_at)
+        // Most services have never been rolled back, and these tests are cheap.
+        let may_compete = service.history.iter().any(is_rollback)
             && service.id != other.id
             && service.spec.replicas() == 1
             && may_take_over(other)
-            && writes(other, &other.spec, volume)
-            && stack::of(&service.spec.labels).is_some_and(|name| {
-                stack::of(&other.spec.labels) == Some(name)
-                    && !deploys(name).any(|it| it.cause == StackCause::Deploy && has_both(it))
-            })
-            && !self.have_shared(service, other, volume)
+            && stack::of(&other.spec.labels) == Some(stack);
+        if !may_compete {
+            return false;
+        }
+        let is_contested = |directory: &Path| {
+            let part = (volume, directory);
+            let has_both = |revision: &StackRevision| {
+                [service, other].iter().all(|it| {
+                    (revision.service(&it.spec.name))
+                        .is_some_and(|then| covers(it, &then.spec, part))
+                })
+            };
+            let mut revisions = self.stack(stack).into_iter().flat_map(|it| &it.revisions);
+            let gained_at = gain(other, part).map_or(other.meta.created_at, |it| it.created_at);
+            [service, other].iter().all(|it| covers(it, &it.spec, part))
+                && regained_at(service, part).is_some_and(|time| gained_at <= time)
+                && !revisions.any(|it| it.cause == StackCause::Deploy && has_both(it))
+                && !self.have_shared_at(service, other, volume, &[directory])
+        };
+        let written = [service, other].map(|it| written_by_spec(it, &it.spec, volume));
+        written.into_iter().flatten().any(is_contested)
     }
 
     /// Whether `next` gets a protected volume that `old` writes to, and that the two have never shared.
@@ -178,7 +197,7 @@ impl Store {
     pub fn later_writer(&self, task: &Task, claim: &Claim) -> Option<&Service> {
         let service = self
             .service(&task.service)
-            .filter(|it| regained_at(it, &claim.volume).is_some())?;
+            .filter(|it| it.history.iter().any(is_rollback))?;
         let mut others = self.services_in(stack::of(&service.spec.labels)?);
         others
             .find(|it| self.competes(service, it, &claim.volume))

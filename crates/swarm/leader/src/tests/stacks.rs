@@ -244,7 +244,10 @@ fn a_rollback_returns_all_services_together_and_runs_no_job() {
         (1, 0, 1, false),
         "{plan:?}"
     );
-    assert_eq!(plan.unchanged, 3, "db, migrate, and new, which leaves later");
+    assert_eq!(
+        plan.unchanged, 3,
+        "db, migrate, and new, which leaves later"
+    );
     h.send(write);
     assert_eq!(h.queue.len(), 1);
     h.commit();

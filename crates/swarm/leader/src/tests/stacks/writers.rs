@@ -571,21 +571,51 @@ fn a_deployer_learns_no_name_and_reaches_no_more_volumes_with_the_label() {
     assert!(matches!(answer, Err(ControlError::PermissionDenied(_))));
 }
 
+/// It writes to these directories of the volume.
+fn at(name: &str, paths: &[&str]) -> ServiceSpec {
+    changed(&saved(name, name), |task| {
+        let whole = task.container.mounts.remove(0);
+        task.container.mounts.extend(paths.iter().map(|path| Mount {
+            target: format!("/data/{path}"),
+            kind: MountKind::Volume(Some(VolumeOptions {
+                subpath: (*path).into(),
+                ..Default::default()
+            })),
+            ..whole.clone()
+        }));
+    })
+}
+
+#[test]
+fn a_rollback_to_a_directory_that_has_passed_waits() {
+    for (before, waits) in [
+        (saved("app", "app"), true),
+        (at("app", &["files", "db"]), true),
+        (at("app", &["files", "db/log"]), true),
+        (at("app", &["files", "other"]), false),
+    ] {
+        let mut h = swarm_with(&[before]);
+        deploy(&mut h, &[at("app", &["files"]), at("db", &["db"])], &[]);
+        let service = h.store.service_by_name("shop_app").unwrap();
+        let (app, version) = (service.id.clone(), service.meta.version);
+        let (id, to) = (app.clone(), None);
+        h.execute(Write::RollbackService { id, version, to })
+            .unwrap();
+        h.advance(LONG);
+        let wanted = &h.store.service(&app).unwrap().spec.task.container.mounts;
+        let mut tasks = h.store.tasks_using(h.store.claim("shop_data").unwrap());
+        assert_eq!(tasks.all(|it| it.spec.container.mounts != *wanted), waits);
+        assert_eq!(
+            h.reason(&app).contains("shop_db"),
+            waits,
+            "{}",
+            h.reason(&app)
+        );
+    }
+}
+
 #[test]
 fn a_directory_of_a_volume_passes_with_one_writer() {
-    let at = |name, paths: &[&str]| {
-        changed(&saved(name, name), |task| {
-            let whole = task.container.mounts.remove(0);
-            task.container.mounts.extend(paths.iter().map(|path| Mount {
-                target: format!("/data/{path}"),
-                kind: MountKind::Volume(Some(VolumeOptions {
-                    subpath: (*path).into(),
-                    ..Default::default()
-                })),
-                ..whole.clone()
-            }));
-        })
-    };
     let needing_db = ServiceSpec {
         depends_on: vec![Dependency {
             service: "shop_db".into(),
