@@ -11,6 +11,7 @@ pub(crate) mod layer;
 mod open_directories;
 mod pack;
 mod put;
+mod room;
 #[cfg(test)]
 mod tests;
 mod view;

@@ -282,7 +282,7 @@ impl Engine {
             Problem::warning(
                 "uploads",
                 format!("uploaded settings hide files with other content: {named}"),
-                "to use such a file, remove the setting from Git and deploy; otherwise rename it on that host with 'starling run --rm -v VOLUME:/v IMAGE mv /v/FILE /v/FILE.old', and restart its service",
+                "to use such a file, remove the setting from Git and deploy; otherwise rename it on that host with 'starling run --rm -l starling.writes-with=STACK -v VOLUME:/v IMAGE mv /v/FILE /v/FILE.old', and restart its service",
             )
         })
     }

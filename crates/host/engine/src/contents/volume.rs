@@ -4,6 +4,7 @@
 use super::archive::{stream, tree};
 use super::extract::Extraction;
 use super::pack::Tar;
+use super::room::WithinRoom;
 use super::walk::Node;
 use super::{FilesError, TarStream};
 use crate::engine::Engine;
@@ -145,7 +146,7 @@ impl Engine {
         &self,
         name: &str,
         how: VolumeImport,
-        mut tar: impl Read + Send + 'static,
+        tar: impl Read + Send + 'static,
     ) -> Result<(), FilesError> {
         let (engine, volume, asked) = (self.clone(), name.to_owned(), how.clone());
         let staging = isolation::blocking::<_, FilesError>(move || {
@@ -168,6 +169,7 @@ impl Engine {
             let staging = Staging(engine.clone(), engine.0.paths.begin_import()?);
             engine.0.paths.check_beside_volumes(&staging.1)?;
             let old = engine.0.paths.volumes().join(&volume).join("_data");
+            let mut tar = WithinRoom::new(tar, &staging.1)?;
             unpack(&mut tar, &staging.1.join("_data"), &old)?;
             Ok((staging, admitted))
         });

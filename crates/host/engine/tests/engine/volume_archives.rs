@@ -1,5 +1,6 @@
 //! Exporting and importing volumes, with GNU tar as the other side.
 
+use crate::snapshots::SmallDisk;
 use crate::support::Host;
 use engine::contents::{FilesError, TarStream, VolumeImport};
 use engine::{ContainerConfig, MountConfig, MountKind, VolumeMark, VolumeMount};
@@ -227,6 +228,34 @@ async fn a_failed_import_changes_nothing() {
     host.open().await;
     assert!(!host.path("data/imports").exists());
     assert_eq!(text(&host), "old\n");
+}
+
+#[tokio::test]
+async fn an_import_that_does_not_fit_leaves_room_for_running_tasks() {
+    /// Content without an end, which insists on room for other writers.
+    struct Endless(PathBuf);
+    impl Read for Endless {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            let disk = rustix::fs::statvfs(&self.0)?;
+            assert!(disk.f_bavail * disk.f_frsize > 1 << 20);
+            buffer.fill(1);
+            Ok(buffer.len())
+        }
+    }
+    let mut host = Host::new().await;
+    host.close();
+    let (disk, flags) = (host.path("data"), rustix::mount::MountFlags::empty());
+    rustix::mount::mount("tmpfs", &disk, "tmpfs", flags, c"size=200m").unwrap();
+    let disk = SmallDisk(disk);
+    host.open().await;
+    let header = "truncate -s 1G large; tar -c large | head -c 512";
+    let tar = Cursor::new(shell(&host.path("large"), header)).chain(Endless(disk.0.clone()));
+    let refusal = import(&host, tar, false).await.unwrap_err();
+    let refusal = notation::error::with_causes(&refusal);
+    assert!(refusal.contains("reserve for running tasks"), "{refusal}");
+    import(&host, small(&host, "new"), false).await.unwrap();
+    assert_eq!(text(&host), "new\n");
+    host.close();
 }
 
 #[tokio::test]
