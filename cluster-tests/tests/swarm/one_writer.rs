@@ -57,6 +57,39 @@ fn no_client_adds_a_writer_or_drops_the_protection() -> Result<()> {
         reader.sh("docker service update -d --label-add a=b shop_db && docker service rollback -d shop_db")?;
         log_is("shop_db", "start")
     })?;
+    story.step(
+        "no container gets an empty twin, or writes beside the task",
+        || {
+            let on_own = reader.sh(
+                "starling service ps --filter desired-state=running --format '{{.Node}}' shop_db",
+            )?;
+            let (own, other): (Vec<_>, Vec<_>) =
+                cluster.hosts().partition(|it| it.name() == on_own.trim());
+            let (own, other) = (own[0], other[0]);
+            let run = "run --rm -v pgdata:/data:ro busybox cat /data/log";
+            has(&own.docker_words(run, &[])?, "start")?;
+            for command in [run, "volume create pgdata"] {
+                has(
+                    &other.docker_refuses(command, &[])?,
+                    "'starling volume export pgdata'",
+                )?;
+            }
+            ensure!(!other.docker_words("volume ls -q", &[])?.contains("pgdata"));
+            let task = own.docker_words("ps -q --filter name=shop_db", &[])?;
+            for mount in [
+                "-v pgdata:/data".into(),
+                format!("--volumes-from {}", task.trim()),
+            ] {
+                let refusal = own.docker_refuses(&format!("run --rm {mount} busybox true"), &[])?;
+                has(&refusal, "label starling.writes-with=shop_db")?;
+                own.docker_words(
+                    &format!("run --rm -l starling.writes-with=shop_db {mount} busybox true"),
+                    &[],
+                )?;
+            }
+            Ok(())
+        },
+    )?;
     story.step("a restored copy gets its own volume", || {
         eventually("a backup", DEADLINE, || reader.sh("starling volume backup create pgdata"))?;
         says("starling stack restore --at 0s --as old shop", "`name: old_pgdata`")?;

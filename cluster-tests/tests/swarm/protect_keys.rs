@@ -72,7 +72,7 @@ fn names_and_settings_behave_as_under_compose() -> Result<()> {
         let listed = "other content: users.json in volume shop_dir.data";
         // The file that was imported had the content of its setting, and would be named first.
         eventually("the problem", DEADLINE, || has(&problems()?, listed))?;
-        sh("starling run --rm -v shop_dir.data:/v busybox mv /v/users.json /v/users.json.old
+        sh("starling run --rm -l starling.writes-with=shop -v shop_dir.data:/v busybox mv /v/users.json /v/users.json.old
             starling service update -f --detach=false shop_db; starling service update -f --detach=false shop_side")?;
         // The start of `side` has left the mount point of `db` alone.
         has(&exec("db", "cat /data/own /data/users.json /data/users.json.old")?, "one\ndefault\nusers")?;

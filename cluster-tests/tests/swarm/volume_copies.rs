@@ -104,16 +104,16 @@ fn a_lost_host_is_replaced_as_the_manual_says_and_its_copy_is_kept() -> Result<(
         )
     })?;
     story.step(
-        "Docker's client removes the volume of a stopped service",
+        "only our client removes the volume of a stopped service",
         || {
             m1.cli_words("service stop db", &[])?;
             eventually("the refusal", DEADLINE, || {
                 has(
-                    &w1.docker_refuses("volume rm data", &[])?,
+                    &w1.docker_refuses("volume rm --force data", &[])?,
                     "service db mounts the volume",
                 )
             })?;
-            w1.docker_words("volume rm --force data", &[])?;
+            w1.cli_words("volume rm --force data", &[])?;
             ensure!(!volume(w1).exists());
             listed(m1, "retired on w1")?;
             m1.cli_words("node update --availability pause w1", &[])?;

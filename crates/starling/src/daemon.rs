@@ -249,7 +249,11 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
         )),
         engine: Some(engine.clone()),
         builds: builder.clone().map(api::Builds::new),
-        volumes: Arc::new(EngineVolumes(engine.clone(), swarm.clone())),
+        volumes: Arc::new(EngineVolumes(
+            engine.clone(),
+            swarm.clone(),
+            config.data_root.clone(),
+        )),
         volume_backups: Some(Arc::new(backups)),
         host,
         images,

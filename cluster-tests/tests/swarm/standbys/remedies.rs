@@ -47,6 +47,8 @@ fn neither_failing_rounds_nor_a_stray_volume_stop_a_move_or_a_failover() -> Resu
     keeps_retired(first, "data", "document", b"replaced")?;
     swarm.cli("service start -d data")?;
 
+    // A host that knows where the volume is would refuse these.
+    sh(first, "rm data/protected-volumes")?;
     first.cli_words(&format!("create --name own -v data:/d {IMAGE} true"), &[])?;
     eventually("the container is a problem", DEADLINE, || {
         let claim = swarm.claim("data", "it has a claim", &|_| true)?;

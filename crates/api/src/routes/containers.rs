@@ -4,6 +4,7 @@ mod list;
 
 pub(crate) use list::list;
 
+use crate::backend::VolumeUse;
 use crate::body::{Body, json, json_with, malformed, read_json, read_json_if_any};
 use crate::container::{self, discarded, signed};
 use crate::convert::own_labels::{self, Labelled};
@@ -62,6 +63,13 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     if config.command.is_empty() && request.config.entrypoint.is_some_and(|it| it.0.is_empty()) {
         config.command = image.config.cmd.clone().unwrap_or_default();
     }
+    let writes_with = config
+        .labels
+        .get(notation::writers::WRITES_WITH_LABEL)
+        .cloned();
+    (call.api.volumes)
+        .check_uses(volume_uses(&engine, &config), writes_with)
+        .await?;
     let name = call.query.get("name");
     let mut tries = 1;
     let id = loop {
@@ -83,6 +91,18 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         StatusCode::CREATED,
         &CreateResponse { id, warnings },
     ))
+}
+
+/// The named volumes of a new container, with those of `--volumes-from`. The engine reports what is invalid.
+fn volume_uses(engine: &engine::Engine, config: &engine::ContainerConfig) -> Vec<VolumeUse> {
+    let mounts = engine.mounts_with_inherited(config).into_iter();
+    Vec::from_iter(mounts.filter_map(|mount| match mount.kind {
+        engine::MountKind::Volume(volume) if !volume.name.is_empty() => Some(VolumeUse {
+            name: volume.name,
+            writes: !mount.read_only,
+        }),
+        _ => None,
+    }))
 }
 
 /// Treats an image that does not match the requested platform as missing, so that clients pull. If no platform was

@@ -1,6 +1,6 @@
 //! `/volumes`: this host's volumes.
 
-use crate::backend::LocalState;
+use crate::backend::{LocalState, VolumeRemoval, VolumeUse};
 use crate::body::{self, Body, json, json_with, malformed, read_json_if_any};
 use crate::convert::own_labels::{self, Labelled};
 use crate::filter::{self, Expressions};
@@ -126,12 +126,22 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         return Err(ApiError::not_found(unknown.to_string()));
     }
     own_labels::check(Labelled::Volume, &request.labels, None)?;
+    let (name, writes) = (request.name.clone(), false);
+    (call.api.volumes)
+        .check_uses(vec![VolumeUse { name, writes }], None)
+        .await?;
     let volume = call.api.volumes.create(request).await?;
     Ok(json_with(StatusCode::CREATED, &volume))
 }
 
+/// Route `volume.remove`: Docker's `force` only ignores a missing volume, and overrides no claim.
+/// - Query `evenIfMounted` (`bool`): Also removes a claimed volume that a service without tasks mounts.
+/// - Response 204
 pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
-    let force = call.query.flag("force");
+    let how = VolumeRemoval {
+        may_be_missing: call.query.flag("force"),
+        may_be_mounted: call.query.boolean("evenIfMounted")?,
+    };
     if matches!(call.peer, Peer::Manager { .. }) {
         let engine = call.engine()?;
         let is_copy = |volume| matches!(engine.as_copy(&volume), Ok(Some(_)));
@@ -142,7 +152,7 @@ pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, Api
             return Err(ApiError::new(StatusCode::FORBIDDEN, text));
         }
     }
-    call.api.volumes.remove(name, force).await?;
+    call.api.volumes.remove(name, how).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 

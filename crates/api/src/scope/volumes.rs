@@ -57,7 +57,7 @@ impl Volumes for Scoped {
         Err(self.refusal())
     }
 
-    async fn remove(&self, _: &str, _: bool) -> Result<(), Error> {
+    async fn remove(&self, _: &str, _: crate::backend::VolumeRemoval) -> Result<(), Error> {
         Err(self.refusal())
     }
 

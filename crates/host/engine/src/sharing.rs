@@ -30,6 +30,15 @@ impl Engine {
         Ok(())
     }
 
+    /// The mounts that a container with this configuration would get. A `--volumes-from` that is invalid adds none.
+    pub fn mounts_with_inherited(&self, config: &ContainerConfig) -> Vec<crate::MountConfig> {
+        let mut completed = config.clone();
+        for text in &config.volumes_from {
+            drop(self.inherit_mounts(text, &mut completed));
+        }
+        completed.mounts
+    }
+
     /// Reports a missing container as an invalid request, because clients would take "not found" for a missing image.
     fn named_by(&self, option: &str, reference: &str) -> Result<Arc<ContainerRecord>, CreateError> {
         let found = self.0.find(reference).map(|other| other.record());

@@ -236,10 +236,37 @@ pub trait Volumes: Send + Sync + 'static {
     /// Creates a volume, or returns the existing one of that name. A volume without a name gets a generated one and
     /// Docker's label for anonymous volumes. Fails with 400 for an invalid name or option.
     async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, Error>;
-    /// Removes a volume and its files. Fails with 404 if it is missing (unless `force`), and 409 if it is in use.
-    async fn remove(&self, name: &str, force: bool) -> Result<(), Error>;
+    /// Fails with 409 if a new volume or container would be an empty twin of a protected volume, or its second writer.
+    /// `writes_with` lists the services and stacks beside which the container may write.
+    async fn check_uses(
+        &self,
+        _: Vec<VolumeUse>,
+        _writes_with: Option<String>,
+    ) -> Result<(), Error> {
+        Ok(())
+    }
+    /// Removes a volume and its files. Fails with 404 if it is missing, and 409 if it is in use.
+    async fn remove(&self, name: &str, how: VolumeRemoval) -> Result<(), Error>;
     /// Removes the unused volumes that `wanted` selects.
     async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, Error>;
+}
+
+/// A named volume that a client creates, or that its new container mounts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VolumeUse {
+    /// Its name.
+    pub name: String,
+    /// Whether the container may write to it.
+    pub writes: bool,
+}
+
+/// What the removal of a volume overlooks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct VolumeRemoval {
+    /// That the volume does not exist.
+    pub may_be_missing: bool,
+    /// That a service without tasks mounts it.
+    pub may_be_mounted: bool,
 }
 
 /// A volume in a list.

@@ -42,7 +42,7 @@ pub enum Conflict {
     Renamed,
 }
 
-fn asks_for_protection(spec: &ServiceSpec) -> bool {
+pub(crate) fn asks_for_protection(spec: &ServiceSpec) -> bool {
     spec.asks_for_protection() || spec.labels.contains_key(PROTECTED_LABEL)
 }
 

@@ -360,6 +360,12 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
     let backups = parts.backups.clone();
     let backups = backups.follow(membership.cluster.clone(), volumes.clone());
     watchers.push(isolation::plain::spawn(backups));
+    let (node, data_root) = (
+        membership.node.clone(),
+        parts.host.settings().data_root.clone(),
+    );
+    let protected = volume_agent::follow_protected_volumes(volumes.clone(), node, data_root);
+    watchers.push(isolation::plain::spawn(protected));
     let calling = volumes.follow(managers, agent.status(), transfers.port());
     watchers.push(isolation::plain::spawn(calling));
     watchers.push(isolation::plain::spawn(

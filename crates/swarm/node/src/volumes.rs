@@ -1,19 +1,21 @@
 //! This host's volumes, as the HTTP API shows them.
 
+mod guard;
+
 use crate::Swarm;
 use crate::claims::Claims;
 use api_types::Timestamp;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_impl::async_impl;
-use backend::{Error, ListedVolume, LocalState, Volumes, WantedVolume};
+use backend::{Error, ListedVolume, LocalState, VolumeRemoval, VolumeUse, Volumes, WantedVolume};
 use engine::{Engine, LOCAL_DRIVER, Phase, RemoveError, VolumeError, VolumeRequest, VolumeView};
 use http::StatusCode;
 use notation::error::with_causes;
 use std::sync::Arc;
 use volume_agent::{Backups, LocalBackups};
 
-/// The engine behind the API's trait, and the swarm that may have claimed its volumes.
-pub struct EngineVolumes(pub Engine, pub Swarm);
+/// The engine behind the API's trait, the swarm that may have claimed its volumes, and the data root.
+pub struct EngineVolumes(pub Engine, pub Swarm, pub std::path::PathBuf);
 
 impl Swarm {
     /// This host's backups of volumes, which follow their own schedule only outside of a swarm.
@@ -85,7 +87,29 @@ impl Volumes for EngineVolumes {
             .map_err(refused)
     }
 
-    async fn remove(&self, name: &str, force: bool) -> Result<(), Error> {
+    async fn check_uses(
+        &self,
+        uses: Vec<VolumeUse>,
+        writes_with: Option<String>,
+    ) -> Result<(), Error> {
+        if uses.is_empty() || self.1.info().state == LocalState::Inactive {
+            return Ok(());
+        }
+        let (engine, data_root) = (self.0.clone(), self.2.clone());
+        let refusal = isolation::blocking(move || {
+            guard::refusal(&engine, &data_root, &uses, writes_with.as_ref())
+        });
+        match refusal.await {
+            Ok(None) => Ok(()),
+            Ok(Some(why)) => Err(Error::Status(StatusCode::CONFLICT, why)),
+            Err::<_, std::io::Error>(error) => Err(Error::Status(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                format!("cannot tell whether the swarm protects the volume: {error}"),
+            )),
+        }
+    }
+
+    async fn remove(&self, name: &str, how: VolumeRemoval) -> Result<(), Error> {
         let engine = &self.0;
         // If the volume is in use or does not exist, the engine returns Docker's error.
         if let Ok(view) = engine.volume(name)
@@ -95,7 +119,7 @@ impl Volumes for EngineVolumes {
                 |why: String| Error::Status(StatusCode::CONFLICT, format!("remove {name}: {why}"));
             let claims = Claims::ask(&self.1).await;
             claims
-                .give_up(engine, name, force)
+                .give_up(engine, name, how.may_be_mounted)
                 .await
                 .map_err(conflict)?;
             for id in &view.users {
@@ -105,7 +129,10 @@ impl Volumes for EngineVolumes {
                 }
             }
         }
-        engine.remove_volume(name, force).await.map_err(refused)
+        engine
+            .remove_volume(name, how.may_be_missing)
+            .await
+            .map_err(refused)
     }
 
     async fn prune(&self, wanted: WantedVolume) -> Result<VolumePruneResponse, Error> {

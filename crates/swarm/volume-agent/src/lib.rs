@@ -8,6 +8,7 @@
 mod backups;
 mod disk_failure;
 mod moves;
+mod protected;
 mod standbys;
 mod volume_link;
 
@@ -15,5 +16,6 @@ pub use backups::images::{lacking as lacking_images, restore as restore_images};
 pub use backups::{Backups, LocalBackups, shown as stored_backup};
 pub use disk_failure::is_disk_failure;
 pub use moves::{Grants, Moves};
+pub use protected::{VolumeLocation, follow_protected_volumes, protected_volumes};
 pub use standbys::{StandbyState, follow as follow_standbys, leave, tend_servers_alone};
 pub use volume_link::VolumeLink;

@@ -108,9 +108,9 @@ async fn try_leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
     for volume in with_engine(engine, Engine::leased_volumes).await? {
         engine.set_lease(&volume, Lease::Revoked).await?;
     }
-    let file = data_root.join(stored::NAME);
+    let files = [stored::NAME, crate::protected::NAME].map(|it| data_root.join(it));
     with_engine(engine, move |engine| {
-        stored::remove(&file)?;
+        files.iter().try_for_each(|it| stored::remove(it))?;
         engine.end_servers()?;
         for copy in engine.standby_copies()? {
             engine.retire_standby(&copy.id)?;

@@ -5,12 +5,13 @@ use crate::convert::Wire;
 use crate::error::need;
 use crate::pb::volume_orders::{self as pb, answer, from_leader, part};
 use model::stack::disposable::Disposal;
-use model::volume::orders::{Answer, FromLeader, MAX_PARTS, Orders, Part, Report};
+use model::volume::orders::{Answer, FromLeader, MAX_PARTS, Orders, Part, ProtectedVolume, Report};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 messages! {
-    Orders = pb::Orders { index, moves, backups, repositories, standby_version, disposals }
+    Orders = pb::Orders { index, moves, backups, repositories, standby_version, disposals, protected, protected_version }
+    ProtectedVolume = pb::ProtectedVolume { name, node, host, service }
     Disposal = pb::Disposal { volume, stamp, deletes }
 }
 

@@ -1,7 +1,7 @@
 //! The host's volumes.
 
 use super::Fake;
-use api::backend::{Error, ListedVolume, Volumes, WantedVolume};
+use api::backend::{Error, ListedVolume, VolumeRemoval, Volumes, WantedVolume};
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_trait::async_trait;
 use http::StatusCode;
@@ -40,7 +40,7 @@ impl Volumes for Fake {
         self.state().volumes.insert(request.name, volume.clone());
         Ok(volume)
     }
-    async fn remove(&self, name: &str, force: bool) -> Result<(), Error> {
+    async fn remove(&self, name: &str, how: VolumeRemoval) -> Result<(), Error> {
         if name == "used" {
             return Err(Error::Status(
                 StatusCode::CONFLICT,
@@ -48,7 +48,7 @@ impl Volumes for Fake {
             ));
         }
         let removed = self.state().volumes.remove(name);
-        if removed.is_none() && !force {
+        if removed.is_none() && !how.may_be_missing {
             return Err(no_volume(name));
         }
         Ok(())

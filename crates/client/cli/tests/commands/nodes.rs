@@ -205,7 +205,7 @@ fn volumes() {
             ("GET", "/volumes" | "/volumes?claims=1") => json(
                 r#"{"Volumes":[{"Name":"data","Driver":"local","Labels":null,"Options":null,"Scope":"local"}],"Warnings":null}"#,
             ),
-            ("DELETE", "/volumes/data?force=1") => MockResponse {
+            ("DELETE", "/volumes/data?force=1&evenIfMounted=1") => MockResponse {
                 status: 204,
                 ..json("")
             },

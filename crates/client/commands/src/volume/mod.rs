@@ -220,7 +220,12 @@ pub fn run<'a>(session: &'a mut Session, command: &'a VolumeCommand) -> BoxedFut
                 inspect(session, &args.names, &args.format, inspect_one).await
             }
             VolumeCommand::Rm(args) => {
-                let query: &[(&str, &str)] = if args.force { &[("force", "1")] } else { &[] };
+                let query: &[(&str, &str)] = match args.force {
+                    // A script for Docker means only that the volume may be missing.
+                    true if console::program::is_docker() => &[("force", "1")],
+                    true => &[("force", "1"), ("evenIfMounted", "1")],
+                    false => &[],
+                };
                 let volumes = match &args.node {
                     Some(node) => object("/nodes", node, "/engine/volumes")?,
                     None => "/volumes".into(),

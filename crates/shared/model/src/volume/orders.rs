@@ -82,6 +82,23 @@ pub struct Orders {
     pub standby_version: u64,
     /// The orders about the volumes of disposable stacks that were removed.
     pub disposals: Vec<crate::stack::disposable::Disposal>,
+    /// All protected volumes of the swarm.
+    pub protected: std::sync::Arc<[ProtectedVolume]>,
+    /// Changes with `protected`; 0 if that is empty.
+    pub protected_version: u64,
+}
+
+/// A claimed volume that has standbys or a schedule of backups, or belongs to a protected stack.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ProtectedVolume {
+    /// Its name.
+    pub name: String,
+    /// The node of its claim.
+    pub node: crate::NodeId,
+    /// That node's host name.
+    pub host: String,
+    /// The service that has claimed it.
+    pub service: String,
 }
 
 /// What the leader says to one [`Part`].

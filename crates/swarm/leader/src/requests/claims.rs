@@ -153,7 +153,7 @@ pub(super) fn give_up_unused(view: &Store, volume: String, node: &NodeId, force:
     }
     if let Some(name) = services.keys().next().filter(|_| !force) {
         return precondition(format!(
-            "service {name} mounts the volume: remove the service first, or use --force, after which it starts with an empty volume"
+            "service {name} mounts the volume: remove the service first, or use 'starling volume rm --force', after which it starts with an empty volume"
         ));
     }
     match view.why_claim_must_stay(claim) {

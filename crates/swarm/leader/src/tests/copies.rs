@@ -359,7 +359,7 @@ fn a_node_may_remove_only_a_volume_of_its_own_that_no_service_needs() {
     h.set_availability("a", Availability::Drain);
     assert!(remove(&mut h, "a", true).contains("service db has a task"));
     h.scale(&id, 0);
-    assert!(remove(&mut h, "a", false).contains("use --force"));
+    assert!(remove(&mut h, "a", false).contains("volume rm --force"));
     remove(&mut h, "b", true);
     assert!(h.store.claim("data").is_some());
     assert_eq!(remove(&mut h, "a", true), "");

@@ -8,10 +8,12 @@ use crate::volumes::standbys::{self, Coordinator, Decided};
 use crate::{volumes::copies, volumes::moves};
 use model::volume::backup::{self as volume_backup, Access, Destination, IMAGES_REPOSITORY, Order};
 use model::volume::copies::Copies;
-use model::volume::orders::{Answer, Orders, Part};
+use model::volume::orders::{Answer, Orders, Part, ProtectedVolume};
 use model::volume::standby::Status;
-use model::{BackupRunId, Change, IdSource, NodeId, Timestamp};
+use model::{BackupRunId, Change, Claim, IdSource, NodeId, Timestamp};
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 use std::time::Duration;
 use store::Store;
 
@@ -70,10 +72,13 @@ impl AllOrders {
                 repositories,
                 standby_version,
                 disposals,
+                protected: _,
+                protected_version,
             } = next;
             (moves, backups, repositories) == (&last.moves, &last.backups, &last.repositories)
                 && *standby_version == last.standby_version
                 && *disposals == last.disposals
+                && *protected_version == last.protected_version
         };
         (!last.is_some_and(is_same)).then(|| next.clone())
     }
@@ -108,10 +113,18 @@ impl Planner {
 
     /// The orders of all nodes. A node gets the key of a repository only with an order to write to it.
     pub fn orders(&self, view: &Store, derive: DeriveAccess) -> AllOrders {
+        let (protected, mut hasher) = (protected(view), DefaultHasher::new());
+        protected.hash(&mut hasher);
         let mut all = AllOrders {
             by_node: BTreeMap::new(),
             empty: Orders {
                 index: view.index(),
+                protected_version: if protected.is_empty() {
+                    0
+                } else {
+                    hasher.finish()
+                },
+                protected,
                 ..Orders::default()
             },
         };
@@ -228,6 +241,28 @@ impl Planner {
     pub fn end_images(&mut self, id: &BackupRunId) {
         self.images.end(id);
     }
+}
+
+fn protected(view: &Store) -> Arc<[ProtectedVolume]> {
+    let is_protected = |claim: &&Arc<Claim>| {
+        let service = view.service_by_name(&claim.service);
+        claim
+            .standbys
+            .as_ref()
+            .is_some_and(|it| it.policy.copies > 0)
+            || claim
+                .backups
+                .as_ref()
+                .is_some_and(|it| it.policy.every.is_some())
+            || service.is_some_and(|it| crate::writers::asks_for_protection(&it.spec))
+    };
+    let claims = view.claims().filter(is_protected);
+    Arc::from_iter(claims.map(|claim| ProtectedVolume {
+        name: claim.volume.clone(),
+        node: claim.node.clone(),
+        host: claim.host.clone(),
+        service: claim.service.clone(),
+    }))
 }
 
 /// Decides about a node's list of copies.

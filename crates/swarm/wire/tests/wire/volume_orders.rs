@@ -17,6 +17,14 @@ fn orders() -> impl Strategy<Value = Orders> {
             backups,
             repositories,
             standby_version: !index,
+            protected: [model::volume::orders::ProtectedVolume {
+                name: "data".into(),
+                node: "node".into(),
+                host: "host".into(),
+                service: "db".into(),
+            }]
+            .into(),
+            protected_version: index / 2,
             disposals: vec![model::stack::disposable::Disposal {
                 volume: "data".into(),
                 stamp: index.to_string(),
