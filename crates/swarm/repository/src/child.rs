@@ -59,7 +59,9 @@ pub fn main() -> ExitCode {
     let _ = rustix::thread::set_name(c"starling-backup");
     let _ = std::fs::write("/proc/self/oom_score_adj", OOM_SCORE);
     let (access, work) = request.into_parts();
-    match Session::start(&socket, access) {
+    // Somebody waits for a list, and can ask again.
+    let is_patient = !matches!(work, Work::List);
+    match Session::start(&socket, access, is_patient) {
         Ok(session) => session.end(run(session, work)),
         Err(error) => {
             let outcome = serde_json::to_vec(&Message::Outcome(Box::new(Err(error))));

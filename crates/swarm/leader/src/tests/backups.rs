@@ -426,3 +426,22 @@ fn a_claim_keeps_its_first_mark_through_moves_and_restores() {
         assert_eq!(claim(&h).origin, Some(first));
     }
 }
+
+#[test]
+fn a_move_waits_only_for_a_backup_that_makes_progress() {
+    let mut h = harness();
+    h.start(labeled(db(1), &[HOURLY]));
+    let claim = h.store.claim("data").unwrap();
+    let receiver = if claim.node.as_str() == "a" { "b" } else { "a" };
+    h.tell_backup("data", at(Phase::Saving, 1));
+    assert_eq!(h.ask_move("data", Some(receiver)), "");
+    let phase = |h: &Harness| h.store.claim("data").unwrap().moving().unwrap().phase;
+    for progress in 2..5 {
+        h.advance(SECOND * 15);
+        h.tell_backup("data", at(Phase::Saving, progress));
+    }
+    assert_eq!(phase(&h), model::volume::moves::Phase::Waiting);
+    h.advance(SECOND * 21);
+    assert_eq!(phase(&h), model::volume::moves::Phase::Copying);
+    assert!(h.backup_error("data").contains("a move waited"));
+}

@@ -69,7 +69,11 @@ pub(super) struct Session {
 impl Session {
     /// Creates the session and starts its threads. From now on, the process ends when the daemon closes the socket, and at
     /// SIGTERM.
-    pub(super) fn start(socket: &UnixStream, access: Access) -> Result<&'static Session> {
+    pub(super) fn start(
+        socket: &UnixStream,
+        access: Access,
+        is_patient: bool,
+    ) -> Result<&'static Session> {
         let name = access.name.as_str();
         if matches!(name, "" | "." | "..") || name.contains('/') || name.len() > MAX_NAME_BYTES {
             return Err(Error::other("the name of the repository is invalid"));
@@ -85,9 +89,14 @@ impl Session {
             drop(signal(SignalKind::hangup()).map_err(Error::other)?);
             signal(SignalKind::terminate()).map_err(Error::other)?
         };
+        let destination = DestinationClient::at(&access.location)?;
         let session: &'static Session = Box::leak(Box::new(Session {
             key: key.ok_or_else(|| Error::other("the key of the repository is invalid"))?,
-            destination: DestinationClient::at(&access.location)?.patient(),
+            destination: if is_patient {
+                destination.patient()
+            } else {
+                destination
+            },
             access,
             runtime,
             socket: socket.try_clone().map_err(Error::other)?,

@@ -17,6 +17,9 @@ pub const STALL_LIMIT: Duration = Duration::from_secs(30 * 60);
 /// How long a run continues after its node is declared down. A short fault of the network must not undo hours of work.
 pub const DOWN_LIMIT: Duration = Duration::from_secs(60);
 
+/// How long a move waits for a backup whose destination takes nothing.
+const MOVE_LIMIT: Duration = Duration::from_secs(20);
+
 /// The claims of each run.
 pub(super) fn by_run<'a>(
     claims: impl Iterator<Item = &'a Claim>,
@@ -157,6 +160,17 @@ pub(super) fn advance(view: &Store, claims: &[&Claim], now: Timestamp, decided: 
                 };
                 let error = format!("task {} did not stop", task.name());
                 (since + PAUSE_LIMIT + stop_limit(task), error)
+            }
+            Some(_)
+                if claims.iter().any(|it| it.moving().is_some())
+                    && group
+                        .iter()
+                        .all(|(_, run)| matches!(run.phase, Phase::Saving | Phase::Pruning)) =>
+            {
+                let seconds = MOVE_LIMIT.as_secs();
+                let error =
+                    format!("it made no progress for {seconds} s, and a move waited for it");
+                (since + MOVE_LIMIT, error)
             }
             Some(_) => {
                 let limit = match claims.iter().any(|it| it.is_paused()) {
