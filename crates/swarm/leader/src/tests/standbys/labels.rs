@@ -186,9 +186,15 @@ fn a_volume_that_no_service_mounts_keeps_its_claim_but_not_its_standbys() {
     let mut s = Swarm::with(AUTO);
     s.deploy(labelled(db(0), AUTO));
     assert_eq!(s.nodes(), "ab");
+    let standby = copy(&s.state().members[0].id);
     s.h.execute(Write::RemoveService(s.db.clone())).unwrap();
     s.pass(5);
     assert_eq!(s.nodes(), "a");
+    assert_eq!(
+        s.fate(standby),
+        (0, 1),
+        "its copy is retired, and not deleted"
+    );
 }
 
 /// Stores a service that an earlier release has accepted.

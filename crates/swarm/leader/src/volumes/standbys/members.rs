@@ -298,7 +298,12 @@ impl Coordinator {
         if claims.iter().any(|it| !it.allows(Intent::Change)) {
             return Vec::new();
         }
+        let is_unmounted = wanted.policy.is_none() && wanted.mounters.is_empty();
         let is_intact = claims.iter().all(|claim| {
+            // The task of a removed service writes until it has ended.
+            if is_unmounted && pass.view.tasks_using(claim).next().is_some() {
+                return false;
+            }
             let state = active(claim).filter(|it| !it.members.is_empty());
             state.is_none_or(|it| self.is_intact(pass.view, &claim.node, &it.term, pass.now))
         });
@@ -333,6 +338,11 @@ impl Coordinator {
             ..new.policy
         });
         let shortage = self.adjust_members(pass, wanted, &mut new, is_intact);
+        // No backup follows the removal of a service, so its last writes would be on one disk. The node retires a copy
+        // that is not listed.
+        if is_unmounted {
+            new.dropped.clear();
+        }
         if old.is_none_or(Standbys::is_restored) || before != of_term(&new) {
             new.term = model::id::encode(pass.ids.next_id());
         }
