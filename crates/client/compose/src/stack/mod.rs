@@ -14,6 +14,7 @@ pub mod protect;
 mod schedule;
 mod secrets_and_configs;
 mod service;
+mod stops;
 mod writers;
 
 pub use mounts::{unmounted_volumes, unprotected};

@@ -157,6 +157,8 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
                 plan.warnings
                     .extend(names::postpone(&current.spec, &mut spec, is_rebuilt));
                 warn_of_volumes(&current.spec, &spec, &mut plan.warnings);
+                plan.warnings
+                    .extend(super::stops::keep(&current.spec, &mut spec));
                 let action = action(current, &mut spec, found)?;
                 // The answer to an update has the warning, if it still applies.
                 if action == Action::Keep {

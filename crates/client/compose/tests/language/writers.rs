@@ -149,3 +149,44 @@ fn a_copy_does_not_mount_the_original_of_its_restored_volume() {
         check(data, false, &[(live, "(imported)"), (copy, "app_db")]).unwrap();
     }
 }
+
+#[test]
+fn a_stop_lasts_unless_the_service_gets_other_volumes_or_runs_once() {
+    use api_types::starling::{Change, Stopped};
+    let stopped_after = |before: &str, after: &str| {
+        let mut services = deployed(convert(before, "").1);
+        let spec = &mut services[0].spec;
+        spec.mode
+            .replicated
+            .iter_mut()
+            .for_each(|it| it.replicas = Some(0));
+        spec.starling.as_mut().unwrap().stopped = Change::Set(Stopped { replicas: 1 });
+        let found = Found {
+            services,
+            ..Found::default()
+        };
+        let plan = stack::plan(&convert(after, "").1, &found, false).unwrap();
+        let spec = &plan.steps[0].spec;
+        let stopped = spec.starling.as_ref().unwrap().stopped.value();
+        let says_so = plan
+            .warnings
+            .iter()
+            .any(|it| it.message.contains("stays stopped"));
+        assert_eq!(says_so, stopped.is_some());
+        let replicas = spec.mode.replicated.as_ref().and_then(|it| it.replicas);
+        assert_eq!(replicas == Some(0), stopped.is_some());
+        stopped.map(|it| it.replicas)
+    };
+    let db = writer("db", "a", "");
+    assert_eq!(stopped_after(&db, &db), Some(1));
+    assert_eq!(
+        stopped_after(&db, &writer("db", "b", "deploy: {replicas: 2}")),
+        Some(2)
+    );
+    assert_eq!(
+        stopped_after(&db, "db: {image: a, volumes: ['data:/other']}"),
+        None
+    );
+    let once = writer("db", "a", "deploy: {restart_policy: {condition: none}}");
+    assert_eq!(stopped_after(&once, &once), None);
+}
