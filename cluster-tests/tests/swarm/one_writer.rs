@@ -38,7 +38,7 @@ fn no_client_adds_a_writer_or_drops_the_protection() -> Result<()> {
         })
     };
     let deploy = "stack deploy --resolve-image never --detach=false";
-    let released = test_support::released("0.6.0");
+    let released = test_support::released("0.7.0");
     let clients = released.iter().map(|it| it.display().to_string());
     let clients = Vec::from_iter(clients.chain(["starling".into()]));
     fs::write(reader.dir().join("compose.yaml"), FILE)?;

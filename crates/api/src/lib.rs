@@ -47,7 +47,6 @@ mod origin;
 mod pattern;
 mod peer;
 mod pins;
-mod protection;
 mod query;
 mod quota;
 mod refusal;

@@ -78,7 +78,7 @@ impl Login {
             ..
         } = self.user(api).await?;
         self.admitted_at.fetch_min(reductions, Ordering::SeqCst);
-        Ok(Actor { name, grant })
+        Ok(Actor::new(name, grant))
     }
 
     /// Delays the end of the connection while the guard lives.

@@ -133,10 +133,7 @@ mod tests {
         assert!(event(Arc::new(sent)).unwrap().actor.attributes.is_empty());
 
         let admits = |role, label: &str| {
-            let actor = Actor {
-                name: "ann".into(),
-                grant: Grant::of(role),
-            };
+            let actor = Actor::new("ann", Grant::of(role));
             admit_filters(&actor, Filters::new().add("label", label)).is_ok()
         };
         let guess = format!("{BEFORE_LABEL}=psql");

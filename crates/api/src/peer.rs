@@ -34,10 +34,10 @@ pub(crate) async fn identify(
         (Peer::Client | Peer::Manager { .. }, _) => Ok(Arc::clone(&api.actor)),
         (Peer::User, Some(login)) => login.actor(api).await.map(Arc::new),
         (Peer::User, None) => Err(forbidden("the connection has no certificate")),
-        (Peer::Monitor, _) => Ok(Arc::new(Actor {
-            name: "this socket".into(),
-            grant: Grant::of(UserRole::Monitor),
-        })),
+        (Peer::Monitor, _) => Ok(Arc::new(Actor::new(
+            "this socket",
+            Grant::of(UserRole::Monitor),
+        ))),
     }
 }
 

@@ -127,6 +127,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "api",
         &[
             "provider",
+            "leader",
             "problems",
             "backend",
             "api-types",

@@ -188,8 +188,8 @@ fn rollback_to(service: &Service) -> Option<u64> {
 /// The changes that a rollback without a number makes.
 fn rollback_diff(service: &Service) -> Vec<json::Difference> {
     let printed = |spec: &ServiceSpec| service_spec(spec, false);
-    let previous = service.previous_spec.as_ref();
-    previous.map_or_else(Vec::new, |previous| {
+    let previous = service.rollback_spec();
+    previous.as_ref().map_or_else(Vec::new, |previous| {
         // The pin comes first, because clients show only the first few changes.
         let mut diff = Vec::from_iter(crate::pins::difference(Some(&*service.spec), previous));
         diff.extend(differences(

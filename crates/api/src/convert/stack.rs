@@ -229,7 +229,9 @@ pub(crate) fn history(
         .revisions
         .iter()
         .flat_map(|it| it.secrets_and_configs());
+    let removed = stack.removed.as_ref().filter(|_| services.is_empty());
     json::StackHistory {
+        removed: removed.map(|it| it.options.clone().into()),
         revisions,
         rollback_to: default_target(stack, services).unwrap_or(0),
         kept: Vec::from_iter(BTreeSet::from_iter(kept.map(|id| id.to_string()))),

@@ -1,17 +1,16 @@
 //! Carries out the [restores of stacks](model::stack::StackRestore) while this manager is the leader.
 //!
-//! [`decide::next`] chooses each step from the swarm's state alone, so a new leader continues wherever the last one has
+//! [`leader::restores::next`] chooses each step from the swarm's state alone, so a new leader continues wherever the last one has
 //! stopped. The steps are the requests that a client would make, and each can be repeated.
 
-mod decide;
+mod holds;
 mod own_api;
-
-pub(crate) use decide::old_copy;
 
 use crate::routes::stacks;
 use crate::{Api, ApiError};
 use backoff::Backoff;
-use decide::{Facts, Step};
+use holds::Holds;
+use leader::restores::{Facts, Step};
 use model::control::{Query, Selector, TaskSelector};
 use model::stack::{RestorePhase, StackAction, StackRestore};
 use model::{NodeId, NodeState, Timestamp};
@@ -53,6 +52,7 @@ pub async fn restore_stacks(
                 own: own.clone(),
                 name: name.clone(),
                 failed_copies: 0,
+                holds: Holds::default(),
             };
             (running.entry(name))
                 .or_insert_with(|| AbortOnDropHandle::new(isolation::plain::spawn(runner.run())));
@@ -83,6 +83,7 @@ struct Runner {
     own: OwnApi,
     name: String,
     failed_copies: u32,
+    holds: Holds,
 }
 
 impl Runner {
@@ -152,8 +153,15 @@ impl Runner {
             return Ok(None);
         };
         let (facts, mut next) = (self.facts(&stored).await?, stored.clone());
-        let done = match decide::next(&mut next, &facts) {
-            Step::Record => Ok(()),
+        let done = match leader::restores::next(&mut next, &facts) {
+            Step::Record => {
+                if next.phase == RestorePhase::Stopping {
+                    self.holds.prepare(&self.api, &next, &facts).await;
+                } else if next.phase == RestorePhase::Succeeded {
+                    next.warnings.extend(self.holds.finish().await);
+                }
+                Ok(())
+            }
             Step::AwaitTasks if stored.obstacle.is_empty() => return Ok(Some(SHORT_PAUSE)),
             Step::AwaitTasks => Ok(()),
             Step::Wait(why) => Err(why),
@@ -162,24 +170,25 @@ impl Runner {
                     .await
             }
             Step::Switch { at, node, copy } => {
-                let volume = &next.volumes[at];
+                self.holds.prepare(&self.api, &next, &facts).await;
+                let (volume, began) = (&next.volumes[at], Timestamp(self.api.host.now()));
                 let switched = tokio::select! {
-                    switched = self.own.switch(volume, next.at.is_some(), &node, &copy) => switched,
+                    switched = self.own.switch(volume, &node, &copy) => switched,
                     error = self.is_lost(&node) => Err(error),
                 };
                 let switched = switched.map_err(|it| format!("volume {}: {it}", volume.name));
                 switched.map(|warnings| {
+                    let notices = self.holds.record(&next.volumes[at].name, began);
+                    next.warnings.extend(warnings.into_iter().chain(notices));
                     next.volumes[at].is_switched = true;
-                    next.warnings.extend(
-                        warnings
-                            .iter()
-                            .map(|it| it.chars().take(MAX_OBSTACLE_CHARS).collect()),
-                    );
-                    next.warnings.truncate(MAX_WARNINGS);
                 })
             }
             Step::Relocate(candidates) => self.relocate(&mut next, &facts, candidates).await,
         };
+        next.warnings.truncate(MAX_WARNINGS);
+        for warning in &mut next.warnings {
+            *warning = warning.chars().take(MAX_OBSTACLE_CHARS).collect();
+        }
         if next.phase != RestorePhase::Failed || done.is_err() {
             next.obstacle = done
                 .clone()
@@ -277,7 +286,12 @@ impl Runner {
         facts: &Facts,
         candidates: Vec<NodeId>,
     ) -> Result<(), String> {
-        let lost = Vec::from_iter(next.volumes.iter_mut().filter(|it| facts.is_down(&it.to)));
+        let has_begun = next.has_begun_to_switch();
+        let lost = Vec::from_iter(
+            next.volumes
+                .iter_mut()
+                .filter(|it| facts.is_down(&it.to) && (has_begun || it.is_forced)),
+        );
         let mut why = "no other node is ready".to_owned();
         'nodes: for node in candidates {
             for volume in &lost {

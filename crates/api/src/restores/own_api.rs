@@ -159,24 +159,14 @@ impl OwnApi {
     pub(super) async fn switch(
         &self,
         volume: &RestoredVolume,
-        is_backup: bool,
         node: &NodeId,
         copy: &str,
     ) -> Result<Vec<String>, ApiError> {
-        let (name, source) = match is_backup {
-            true => (&volume.name, format!("backup={}", volume.source)),
-            false => (
-                &volume.name,
-                format!(
-                    "until={}",
-                    notation::time::format_nanos(volume.source_until.0)
-                ),
-            ),
-        };
+        let name = &volume.name;
         let path = match copy == name {
             true => format!("/swarm/claims/{name}?node={node}"),
             false => {
-                format!("/volumes/{name}/reinstate?copy={copy}&node={node}&{source}&force=1")
+                format!("/volumes/{name}/reinstate?copy={copy}&node={node}&noHold=1&force=1")
             }
         };
         let mut answer = self.send(Method::POST, path).await?;

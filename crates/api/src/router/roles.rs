@@ -229,6 +229,7 @@ mod tests {
     fn allows(role: UserRole, builds: bool, method: &str, path: &str) -> bool {
         let actor = Actor {
             name: "ann".into(),
+            accepted: Vec::new(),
             grant: Grant {
                 builds,
                 ..Grant::of(role)

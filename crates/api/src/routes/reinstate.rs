@@ -24,6 +24,7 @@ const MAX_ANSWER_BYTES: usize = 4096;
 /// - Query `until` (`String`): The time until which it was the volume. It then continues the backups of that time.
 /// - Query `node` (`String`): The node that has it; required in a swarm.
 /// - Query `force` (`bool`): Takes the claim from a node that is lost.
+/// - Query `noHold` (`bool`): Neither holds backups nor records the switch, because the caller does.
 /// - Query `noClaim` (`bool`): Is refused in a swarm, where the copy always gets the claim.
 /// - Query `dryRun` (`bool`): Only checks that the node can take the volume. The copy need not exist yet, and a swarm's
 ///   tasks may still run.
@@ -60,7 +61,7 @@ pub(crate) async fn reinstate(mut call: Call, name: &str) -> Result<Response<Bod
             is_of_swarm: false,
         },
     };
-    let replacement = match is_forwarded {
+    let replacement = match is_forwarded || call.query.flag("noHold") {
         true => Replacement::default(),
         false => Replacement::begin(&call.api, name, files).await,
     };

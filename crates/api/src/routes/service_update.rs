@@ -96,9 +96,11 @@ pub(super) fn api_version(call: &Call) -> crate::version::Version {
 /// - Query `knownLabels` (`bool`): Refuses a new label that begins with `starling.` and has no meaning.
 /// - Query `revision` (`u64`): With `rollback=previous`, the revision to return to.
 /// - Query `codeOnly` (`bool`): With `rollback=previous`, returns only the image, command, working directory and health check.
+/// - Query `accept` (`String`): Any of `unprotected`, `several-writers` and `other-volumes`, separated by commas.
 /// - Body (`service::ServiceSpec`)
 /// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
-pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
+pub(crate) async fn update(mut call: Call, id: &str) -> Result<Response<Body>, ApiError> {
+    super::services::accept_risks(&mut call)?;
     let params = params(&call)?;
     let service = find(&call.api, id).await?;
     let Call {
@@ -139,7 +141,6 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
             if params.knows_labels {
                 convert::own_labels::ensure_known(&spec, Some(&service.spec))?;
             }
-            crate::protection::check(&api, &headers, Some(&*service.spec), &spec).await?;
             let (resolves, built) = (params.resolves_image, &params.built_image);
             note = pins::settle(&api, &mut spec, Some(&*service), resolves, built).await?;
             let spec = Arc::new(spec);
@@ -291,7 +292,7 @@ fn rollback(
         to: (revision > 0).then_some(revision),
     };
     if revision == 0 {
-        let previous = service.previous_spec.clone();
+        let previous = service.rollback_spec();
         return Ok((write, previous.ok_or_else(|| no_previous(service))?));
     }
     let known = service.history.iter().find(|r| r.number == revision);

@@ -110,9 +110,11 @@ fn with_freeze(
 /// - Query `resolveImage` (`bool`): Looks up again which image the name means on the manager.
 /// - Query `builtImage` (`String`): The ID of the image that a deploy has built for it on the manager.
 /// - Query `knownLabels` (`bool`): Refuses a new label that begins with `starling.` and has no meaning.
+/// - Query `accept` (`String`): `unprotected` lets a service of a stack file lack the protection of its stack.
 /// - Body (`service::ServiceSpec`)
 /// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
-pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
+pub(crate) async fn create(mut call: Call) -> Result<Response<Body>, ApiError> {
+    accept_risks(&mut call)?;
     let auth = auth::of_service(&call.headers)?;
     let (mut spec, mut tolerated) = first_spec(read_json(&call.headers, call.body).await?)?;
     if let auth::SentCredentials::Auth(auth) = auth {
@@ -125,7 +127,6 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     if call.query.boolean(KNOWN_LABELS)? {
         convert::own_labels::ensure_known(&spec, None)?;
     }
-    crate::protection::check(&call.api, &call.headers, None, &spec).await?;
     tolerated.extend(super::routing::warning(&call.api, None, &spec).await);
     let resolves = call.query.boolean(RESOLVE_IMAGE)?;
     let built = call.query.get(BUILT_IMAGE);
@@ -215,6 +216,23 @@ pub(super) async fn planned(api: &Api, write: Write) -> Result<WritePlan, ApiErr
     found
         .plan
         .ok_or_else(|| ApiError::internal("the managers returned no plan: try again"))
+}
+
+/// Passes the risks that a request accepts on to the leader, which decides about them.
+pub(super) fn accept_risks(call: &mut Call) -> Result<(), ApiError> {
+    use notation::conditions::{ACCEPT, Risk};
+    let (known, mut accepted) = (Risk::ALL.map(Risk::name), Vec::new());
+    for name in call.query.get(ACCEPT).split_terminator(',') {
+        if !known.contains(&name) {
+            let text = format!("{ACCEPT} may list only {}", known.join(", "));
+            return Err(ApiError::bad_request(text));
+        }
+        accepted.extend((!accepted.iter().any(|it| it == name)).then(|| name.to_owned()));
+    }
+    if !accepted.is_empty() {
+        Arc::make_mut(&mut call.api.actor).accepted = accepted;
+    }
+    Ok(())
 }
 
 pub(crate) async fn remove(call: Call, id: &str) -> Result<Response<Body>, ApiError> {

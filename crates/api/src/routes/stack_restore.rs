@@ -3,15 +3,15 @@
 use super::{copies, stacks};
 use crate::body::{Body, json, read_json};
 use crate::convert::timestamp;
-use crate::restores::{old_copy, record};
+use crate::restores::record;
 use crate::router::Call;
 use crate::{Api, ApiError};
 use api_types::stack_restore as sent;
 use http::{Response, StatusCode};
+use model::Timestamp;
 use model::control::{Found, Query};
 use model::stack::{RestoredVolume, Stack, StackAction, StackRestore};
 use model::volume::moves::retired_name;
-use model::{NodeState, Timestamp};
 
 /// The hexadecimal digits of a backup's full ID.
 const ID_DIGITS: usize = 64;
@@ -58,6 +58,7 @@ fn planned(
     stack: &Stack,
     found: &Found,
     request: sent::StackRestoreRequest,
+    is_forced: bool,
 ) -> Result<StackRestore, ApiError> {
     let mut volumes = Vec::new();
     for (name, source) in request.backups {
@@ -77,7 +78,10 @@ fn planned(
             source,
             copies::new_mark(api).as_str()
         );
-        volumes.push(RestoredVolume::new(name, source, copy, &claim.node));
+        volumes.push(RestoredVolume {
+            is_forced,
+            ..RestoredVolume::new(name, source, copy, &claim.node)
+        });
     }
     if volumes.is_empty() {
         return Err(ApiError::bad_request("name at least one volume in Backups"));
@@ -103,29 +107,14 @@ fn undone(last: &StackRestore, found: &Found, force: bool) -> Result<StackRestor
             ..last.clone()
         });
     }
-    let undo = last.undo();
-    if undo.volumes.is_empty() {
-        return Err(conflict(
-            "the last restore has changed no volume, so there is nothing to undo: 'starling volume copies' lists the data that earlier ones have replaced".into(),
-        ));
-    }
-    for RestoredVolume { name, source, .. } in &undo.volumes {
-        let why = match old_copy(found, name, source) {
-            Some((node, _)) if node.status.state == NodeState::Ready => continue,
-            Some((node, _)) => format!("is on {}, which is not ready", node.hostname()),
-            None => "no longer exists".into(),
-        };
-        return Err(conflict(format!(
-            "the former data of volume {name} {why}: see 'starling volume copies {name}', or restore a time before the last restore"
-        )));
-    }
-    Ok(undo)
+    leader::restores::undo(last, found).map_err(conflict)
 }
 
 /// Route `stack.restore`: Begins a restore of volumes from backups. The swarm stops their services, and switches all or none.
 /// - Query `undo` (`bool`): Gives the volumes the data that the last restore has replaced, and ends it if it is open. This
 ///   needs no body.
-/// - Query `force` (`bool`): With `undo`, gives up an open undo. Its services start, whichever data their volumes have.
+/// - Query `force` (`bool`): Confirms that a lost host of the volumes is off, and restores them on another. With `undo`, gives
+///   up an open undo. Its services start, whichever data their volumes have.
 /// - Query `dryRun` (`bool`): Only checks the request.
 /// - Body (`stack_restore::StackRestoreRequest`)
 /// - Response 200 (`stack_restore::StackRestore`)
@@ -140,8 +129,9 @@ pub(crate) async fn begin(call: Call, name: &str) -> Result<Response<Body>, ApiE
         stacks::find(api, name).await?.0,
         api.swarm.query(Query::Claims).await?,
     );
+    let force = call.query.boolean("force")?;
     let mut next = match call.query.boolean("undo")? {
-        true => undone(last(&stack, name)?, &found, call.query.boolean("force")?)?,
+        true => undone(last(&stack, name)?, &found, force)?,
         false if stack.open_restore().is_some() => {
             return Err(conflict(format!(
                 "stack {name} is being restored: wait for that with --wait, or end it with --undo"
@@ -152,6 +142,7 @@ pub(crate) async fn begin(call: Call, name: &str) -> Result<Response<Body>, ApiE
             &stack,
             &found,
             read_json(&call.headers, call.body).await?,
+            force,
         )?,
     };
     if stack.open_restore() == Some(&next) {

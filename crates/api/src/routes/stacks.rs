@@ -48,7 +48,7 @@ pub(crate) async fn history(call: Call, name: &str) -> Result<Response<Body>, Ap
     Ok(json(&shown::history(&stack, &services, last)))
 }
 
-/// Route `stack.forget`: Removes the history of a stack that has no services, and the volumes of a disposable one.
+/// Route `stack.forget`: Removes the revisions of a stack that has no services, and the volumes of a disposable one.
 /// - Response 204
 pub(crate) async fn forget(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let stack = find(&call.api, name).await?.0;
@@ -96,10 +96,12 @@ fn spec_of(
 /// - Query `resolveImage` (`bool`): Looks up again which images the names mean on the manager.
 /// - Query `dryRun` (`bool`): Only checks the request. The routes of the services predict the effects.
 /// - Query `whatIf` (`bool`): With `dryRun`, also predicts whether the loss of a host would do more harm afterwards.
+/// - Query `accept` (`String`): `unprotected` lets services lose or lack the protection of the stack.
 /// - Body (`stack::StackDeployRequest`)
 /// - Response 200 (`stack::StackDeployResponse`)
 /// - Response 501 (`ErrorResponse`): The stack is too large for a revision.
 pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    services::accept_risks(&mut call)?;
     let dry_run = call.query.boolean("dryRun")?;
     let (resolves, version) = (
         call.query.boolean(RESOLVE_IMAGE)?,
@@ -140,7 +142,6 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
             .find(|it| it.spec.name == name && one.version != 0);
         let (mut spec, mut warnings) =
             spec_of(body, old, &one.registry_auth, version).map_err(about)?;
-        crate::protection::check(api, &call.headers, old.map(|it| &*it.spec), &spec).await?;
         let note = pins::settle(api, &mut spec, old, resolves, &one.built_image)
             .await
             .map_err(about)?;
@@ -229,8 +230,10 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
 /// - Query `codeOnly` (`bool`): Returns only images, commands, working directories and health checks.
 /// - Query `after` (`u64`): Rolls back only if this is still the last revision.
 /// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Query `accept` (`String`): `other-volumes` lets a protected service return to another volume.
 /// - Response 200 (`stack::StackRollbackResponse`)
-pub(crate) async fn rollback(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+pub(crate) async fn rollback(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    services::accept_risks(&mut call)?;
     let (api, dry_run) = (&call.api, call.query.boolean("dryRun")?);
     let (to, after) = (call.query.number("to")?, call.query.number("after")?);
     let code_only = call.query.boolean("codeOnly")?;

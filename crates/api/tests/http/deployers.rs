@@ -52,10 +52,7 @@ pub(crate) async fn start() -> (Server, Fake, EventHub) {
 fn deployer() -> Actor {
     let mut grant = Grant::of(UserRole::Deployer);
     grant.stacks.insert("shop".into());
-    Actor {
-        name: "ci".into(),
-        grant,
-    }
+    Actor::new("ci", grant)
 }
 
 #[tokio::test]

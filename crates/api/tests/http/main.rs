@@ -14,7 +14,6 @@ mod limits;
 mod mock;
 mod objects;
 mod panics_and_costs;
-mod protection;
 mod random;
 mod reasons;
 mod registries;

@@ -19,8 +19,7 @@ pub(crate) fn start(role: UserRole) -> (Server, Fake) {
     let (mut api, fake) = fake::api(directory.path());
     let mut grant = Grant::of(role);
     grant.stacks.insert("shop".into());
-    let name = "ann".into();
-    api.actor = Arc::new(Actor { name, grant });
+    api.actor = Arc::new(Actor::new("ann", grant));
     let route = |stack: &str| RouteStatus {
         service: stack.into(),
         service_name: stack.into(),

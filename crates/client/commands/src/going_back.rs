@@ -5,6 +5,7 @@ use clap::Args;
 use client::{Error, Result};
 use console::session::Session;
 use console::table::short_id;
+use notation::conditions::{ACCEPT, Risk};
 use serde_json::Value;
 use std::io::IsTerminal as _;
 
@@ -20,9 +21,12 @@ pub struct BackFlags {
 }
 
 impl BackFlags {
-    /// The parameter of the request, if there is one.
-    pub fn query(&self) -> Option<(&'static str, &'static str)> {
-        self.code_only.then_some(("codeOnly", "1"))
+    /// The parameter of the request. A switch of volumes is accepted, because [`BackFlags::confirm`] asks about it.
+    pub fn query(&self) -> (&'static str, &'static str) {
+        match self.code_only {
+            true => ("codeOnly", "1"),
+            false => (ACCEPT, Risk::OtherVolumes.name()),
+        }
     }
 
     /// Whether a person would be asked about a switch.

@@ -76,6 +76,23 @@ go_json! {
         rollback_to: u64 = "RollbackTo",
         /// The IDs of the secrets and configs that these revisions need.
         kept: Vec<String> = "Kept",
+        /// For a stack without services whose volumes have claims, the options that its next deploy continues.
+        removed: Option<StackOptions> = "Removed" omitempty,
+    }
+
+    /// The flags of `stack deploy` that a stack remembers.
+    pub struct StackOptions {
+        protect: Option<String> = "Protect" omitempty,
+        spread: bool = "Spread" omitempty,
+        backup_every: Option<String> = "BackupEvery" omitempty,
+        absolute_volumes: bool = "AbsoluteVolumes" omitempty,
+        traefik_routes: Option<bool> = "TraefikRoutes" omitempty,
+        upload: Vec<String> = "Upload" omitempty,
+        omit: Vec<String> = "Omit" omitempty,
+        /// The names of each service, as `HOST:PORT,HOST:PORT/PATH`.
+        https: crate::StringMap = "HTTPS" omitempty,
+        /// The accepted conditions of each service, separated by commas.
+        accepted: crate::StringMap = "Accepted" omitempty,
     }
 
     /// The services of a stack at one time.
@@ -209,5 +226,37 @@ go_json! {
         services: Vec<String> = "Services",
         /// In a dry run, the effects on tasks.
         plan: Option<DryRunPlan> = "Plan" omitempty,
+    }
+}
+
+impl From<notation::stack_options::StackOptions> for StackOptions {
+    fn from(it: notation::stack_options::StackOptions) -> Self {
+        Self {
+            protect: it.protect,
+            spread: it.spread,
+            backup_every: it.backup_every,
+            absolute_volumes: it.absolute_volumes,
+            traefik_routes: it.traefik_routes,
+            upload: it.upload,
+            omit: it.omit,
+            https: it.https,
+            accepted: it.accepted,
+        }
+    }
+}
+
+impl From<StackOptions> for notation::stack_options::StackOptions {
+    fn from(it: StackOptions) -> Self {
+        Self {
+            protect: it.protect,
+            spread: it.spread,
+            backup_every: it.backup_every,
+            absolute_volumes: it.absolute_volumes,
+            traefik_routes: it.traefik_routes,
+            upload: it.upload,
+            omit: it.omit,
+            https: it.https,
+            accepted: it.accepted,
+        }
     }
 }

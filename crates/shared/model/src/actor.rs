@@ -1,6 +1,7 @@
 //! The caller of a request, and its rights.
 
 use crate::Labels;
+use notation::conditions::Risk;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
@@ -100,14 +101,28 @@ pub struct Actor {
     pub name: String,
     /// Its rights when the request was admitted.
     pub grant: Grant,
+    /// The names of the [risks](Risk) that it accepts for this request. They grant no right.
+    pub accepted: Vec<String>,
 }
 
 impl Actor {
+    /// A caller that accepts no risk.
+    pub fn new(name: impl Into<String>, grant: Grant) -> Actor {
+        Actor {
+            name: name.into(),
+            grant,
+            accepted: Vec::new(),
+        }
+    }
+
     /// A client of a host's own sockets.
     pub fn root() -> Actor {
-        Actor {
-            name: ROOT.into(),
-            grant: Grant::of(UserRole::Admin),
-        }
+        Actor::new(ROOT, Grant::of(UserRole::Admin))
+    }
+
+    /// The risks that it accepts.
+    pub fn risks(&self) -> Vec<Risk> {
+        let is_accepted = |risk: &Risk| self.accepted.iter().any(|it| it == risk.name());
+        Risk::ALL.into_iter().filter(is_accepted).collect()
     }
 }

@@ -134,6 +134,7 @@ features! {
     BucketVersions:   "the record that a bucket keeps versions", V0_8, Managers;
     AutoEncryption:   "encryption that begins with a public address", V0_8, Managers;
     ClosedClones:     "the tasks of a closed clone",          V0_8, OwnNode;
+    EarlierRestores:  "the undo of a restore before the last", V0_8, Managers;
     HostRoutes:       "the routes that hosts report",         V0_8, Managers;
 }
 

@@ -11,7 +11,7 @@ mod switches;
 pub use history::*;
 pub use restore::{MAX_RESTORED_VOLUMES, RestorePhase, RestoredVolume, StackRestore};
 pub use rollback::RollbackStep;
-pub use switches::switches;
+pub use switches::{switched_volume, switches};
 
 use crate::actor::STACK_LABEL;
 use crate::task::Placement;

@@ -36,11 +36,13 @@ pub enum Condition {
     TraefikRoute,
     /// One of its networks is not internal or not encrypted, although the file says so.
     OpenNetwork,
+    /// It was scaled from one replica to several, which write to the same protected volume.
+    SeveralWriters,
 }
 
 impl Condition {
     /// All of them.
-    pub const ALL: [Condition; 14] = [
+    pub const ALL: [Condition; 15] = [
         Condition::UnsavedWrites,
         Condition::Cache,
         Condition::UnreadImage,
@@ -55,6 +57,7 @@ impl Condition {
         Condition::PlainPort,
         Condition::TraefikRoute,
         Condition::OpenNetwork,
+        Condition::SeveralWriters,
     ];
 
     /// Its name in the label, and after the service's in `--accept`.
@@ -74,6 +77,7 @@ impl Condition {
             Condition::PlainPort => "plain-port",
             Condition::TraefikRoute => "traefik-route",
             Condition::OpenNetwork => "open-network",
+            Condition::SeveralWriters => "several-writers",
         }
     }
 
@@ -89,5 +93,33 @@ impl Condition {
         let all = all.filter(|it| *it == self || it.is_in(labels));
         let names = Vec::from_iter(all.map(Condition::name));
         labels.insert(ACCEPTED_LABEL.into(), names.join(","));
+    }
+}
+
+/// The parameter in which a request lists the [`Risk`]s that it accepts, separated by commas.
+pub const ACCEPT: &str = "accept";
+
+/// What a single write can do to protected data. The leader refuses it unless its request accepts that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Risk {
+    /// A service of a protected stack loses its protection, or is created without it.
+    Unprotected,
+    /// See [`Condition::SeveralWriters`].
+    SeveralWriters,
+    /// A rollback gives a path another volume.
+    OtherVolumes,
+}
+
+impl Risk {
+    /// All of them.
+    pub const ALL: [Risk; 3] = [Risk::Unprotected, Risk::SeveralWriters, Risk::OtherVolumes];
+
+    /// Its name in [`ACCEPT`].
+    pub fn name(self) -> &'static str {
+        match self {
+            Risk::Unprotected => "unprotected",
+            Risk::SeveralWriters => Condition::SeveralWriters.name(),
+            Risk::OtherVolumes => "other-volumes",
+        }
     }
 }

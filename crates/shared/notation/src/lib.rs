@@ -13,6 +13,7 @@ pub mod reason;
 pub mod reference;
 pub mod release;
 pub mod runs;
+pub mod stack_options;
 pub mod stores;
 pub mod template;
 pub mod text;

@@ -43,7 +43,7 @@ pub(crate) fn update(
 pub(crate) fn rollback(view: &Store, grant: &Grant, old: &Service, to: Option<u64>) -> Verdict {
     existing(view, grant, old)?;
     let target = match to {
-        None => old.previous_spec.clone(),
+        None => old.rollback_spec(),
         Some(number) => {
             let revision = old.history.iter().find(|it| it.number == number);
             revision.map(|it| Arc::new(back_to(&old.spec, &it.spec)))

@@ -41,6 +41,7 @@ pub mod reboots;
 pub mod recovery;
 mod reports;
 mod requests;
+pub mod restores;
 mod rotation;
 pub mod routing;
 mod stacks;
@@ -61,6 +62,7 @@ pub use liveness::{HEARTBEAT_PERIOD, PROMPT_SESSIONS, TIME_PER_SESSION, heartbea
 pub use orchestrator::Calendar;
 pub use plan::{MAX_NEW_SLOTS, MAX_PASSES, plan, plan_as};
 pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE, suggested_moves};
+pub use requests::ensure_stays_protected;
 
 use agenda::Agenda;
 use model::{IdSource, NodeId, Proposal, ServiceId, Timestamp};

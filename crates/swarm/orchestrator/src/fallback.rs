@@ -3,16 +3,15 @@
 use model::{Service, ServiceSpec};
 use std::sync::Arc;
 
-/// The spec to roll back to: the complete previous spec, as in Docker.
+/// The spec to roll back to: the complete previous spec, as in Docker, but never its stop.
 ///
 /// If that has the same template (the service was scaled during the update), it would fail too. The template then comes
 /// from the newest older revision that has a different one. A revision that was not promoted stands for the stable one
 /// before it, so there is no target if the failed update has returned to that.
 pub(crate) fn of(service: &Service) -> Option<Arc<ServiceSpec>> {
     let differs = |old: &ServiceSpec| service.spec.replaces_tasks_of(old);
-    let previous = service.previous_spec.as_ref();
-    if let Some(previous) = previous.filter(|old| differs(old)) {
-        return Some(previous.clone());
+    if let Some(previous) = service.rollback_spec().filter(|old| differs(old)) {
+        return Some(previous);
     }
     let newest_first = service.history.iter().rev();
     let mut older = newest_first.skip_while(|r| !differs(&r.spec));

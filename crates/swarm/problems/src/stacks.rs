@@ -1,10 +1,14 @@
 //! Deploys of stacks that have failed, and restores that are stuck.
 
-use crate::{GRACE, Kind, since};
+use crate::{Kind, since};
 use model::Timestamp;
 use model::problem::Problem;
 use model::stack::{RestorePhase, Stack};
+use std::time::Duration;
 use store::Store;
+
+/// How long a phase in which the services are stopped may take before it is a problem.
+const STOP_LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn of_swarm(view: &Store, now: Timestamp) -> impl Iterator<Item = Problem> {
     let all = view.stacks().flat_map(move |it| {
@@ -47,7 +51,7 @@ fn restore(stack: &Stack, now: Timestamp) -> Option<Problem> {
     let (name, restore) = (&stack.name, stack.open_restore()?);
     let why = match restore.obstacle.as_str() {
         // Copying takes as long as the data needs.
-        "" if restore.phase == RestorePhase::Copying || now.since(restore.since) < GRACE => {
+        "" if restore.phase == RestorePhase::Copying || now.since(restore.since) < STOP_LIMIT => {
             return None;
         }
         "" => "it takes too long",

@@ -20,6 +20,8 @@ use store::Store;
 
 /// The volumes that one problem names.
 const MAX_NAMED: usize = 10;
+/// The age at which a backup without a schedule no longer counts as protection. It outlasts a weekly one by a script.
+const OLD_BACKUP: std::time::Duration = std::time::Duration::from_secs(8 * 24 * 3600);
 pub(crate) const SET_DESTINATION: &str = "run 'starling backup set'";
 pub(crate) const TURN_ON: &str = "'starling swarm update --volume-claims'";
 
@@ -87,7 +89,9 @@ pub(crate) fn of_swarm(
         if state.active_destination().is_some() && claim.state != ClaimState::New {
             own.extend(of_backups(view, claim, now));
         }
-        if is_unprotected(claim) && !view.has_disposable_data(claim) {
+        let lacks_protection =
+            is_unprotected(claim) || (has_only_old_backup(claim, now) && mounted.has(claim));
+        if lacks_protection && !view.has_disposable_data(claim) {
             own.push(unprotected(view, claim, state, mounted.has(claim)));
         }
         own.into_iter().for_each(|it| add(&claim.volume, it));
@@ -133,6 +137,16 @@ pub fn is_unprotected(claim: &Claim) -> bool {
         .iter()
         .any(|it| it.last_good.is_some() || it.policy.every.is_some());
     claim.state != ClaimState::New && !is_backed_up && !has_standby(claim)
+}
+
+/// Whether nothing but a backup protects the volume, and nobody seems to make further ones.
+fn has_only_old_backup(claim: &Claim, now: Timestamp) -> bool {
+    let unscheduled = claim
+        .backups
+        .as_ref()
+        .filter(|it| it.policy.every.is_none());
+    let saved = unscheduled.and_then(|it| it.last_good.as_ref());
+    !has_standby(claim) && saved.is_some_and(|it| now.since(it.at) > OLD_BACKUP)
 }
 
 fn unprotected(view: &Store, claim: &Claim, state: &VolumeBackups, is_mounted: bool) -> Problem {
@@ -207,6 +221,14 @@ pub(crate) fn stranded(view: &Store, claim: &Claim, now: Timestamp) -> Option<Pr
         "volume {volume} of service {service} is claimed on {host}, which is {status}: its tasks wait"
     );
     let mut remedy = format!("bring the host back, or {}", choice_advice(claim, now));
+    let stack = view.service_by_name(service).map(|it| stack_of(it));
+    if let Some(stack) = stack.filter(|it| !it.is_empty())
+        && claim.backups.iter().any(|it| it.last_good.is_some())
+    {
+        remedy += &format!(
+            "; once the host is off, 'starling stack restore --at 0s --force {stack}' restores the whole stack from its last backups"
+        );
+    }
     if !has_standby(claim) && claim.backups.iter().all(|it| it.last_good.is_none()) {
         remedy += &format!(
             "; if there is none, use an archive with {}, or start without the data after 'starling volume release {volume}'",

@@ -11,6 +11,7 @@ mod network;
 mod node;
 mod notify;
 mod reboots;
+mod removed_stack;
 mod routing;
 mod secret_or_config;
 mod service;
@@ -182,7 +183,9 @@ impl Run<'_> {
             }
         }
         self.follow_new_stacks();
-        self.follow_removals(changes)
+        self.follow_removals(changes)?;
+        self.follow_claims();
+        Ok(())
     }
 
     fn one(&mut self, change: &Change) -> Result<(), Refusal> {

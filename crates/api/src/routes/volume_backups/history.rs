@@ -12,13 +12,13 @@ use model::volume::copies::VolumeCopy;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a manager waits for the destination in each step. It is limited because the volume's tasks are stopped
+/// How long a manager waits for the destination in each step. It is limited because the volume's tasks may be stopped
 /// meanwhile, but exceeds the wait for a repository's lock.
 const STEP_LIMIT: Duration = Duration::from_secs(20);
 
 /// Where the files come from that replace those of a volume.
 #[derive(Clone, Copy)]
-pub(in crate::routes) enum Files<'a> {
+pub(crate) enum Files<'a> {
     /// The volume's backup with this ID.
     Backup { id: &'a str, is_of_swarm: bool },
     /// An old copy of the volume.
@@ -127,7 +127,7 @@ fn not_held(volume: &str, why: &ApiError) -> String {
 /// A replacement of a volume's files for which this host writes the [`History`]. In a restore, the node that reads the
 /// backup normally writes it instead.
 #[derive(Default)]
-pub(in crate::routes) struct Replacement {
+pub(crate) struct Replacement {
     history: Option<History>,
     warnings: Vec<String>,
 }
@@ -135,7 +135,7 @@ pub(in crate::routes) struct Replacement {
 impl Replacement {
     /// Holds the backups that the volume leaves behind when it gets `files`. Call this while the volume still has its
     /// former claim.
-    pub(in crate::routes) async fn begin(api: &Api, volume: &str, files: Files<'_>) -> Replacement {
+    pub(crate) async fn begin(api: &Api, volume: &str, files: Files<'_>) -> Replacement {
         if api.volume_backups.is_none() {
             return Replacement::default();
         }
@@ -174,8 +174,16 @@ impl Replacement {
         Ok(Replacement { history, warnings })
     }
 
+    /// Sets the time of a replacement that was begun some time before, and takes the warnings so far.
+    pub(crate) fn happened_at(&mut self, at: Timestamp) -> Vec<String> {
+        if let Some(history) = &mut self.history {
+            history.departure.restore.at = at;
+        }
+        std::mem::take(&mut self.warnings)
+    }
+
     /// Records that the files are replaced, and returns all warnings.
-    pub(in crate::routes) async fn end(mut self) -> Vec<String> {
+    pub(crate) async fn end(mut self) -> Vec<String> {
         if let Some(history) = self.history {
             self.warnings.extend(history.record().await);
         }

@@ -4,7 +4,7 @@
 //! refusal, which tells a worker's client to use a manager.
 
 pub(crate) mod files;
-pub(super) mod history;
+pub(crate) mod history;
 pub(crate) mod keep;
 pub(crate) mod maintain;
 mod owner;

@@ -227,10 +227,7 @@ async fn each_list_of_a_service_at_its_limit_is_placed_with_little_memory() {
     let mut grant = Grant::of(UserRole::Deployer);
     grant.stacks.insert("shop".into());
     grant.ports.push(1..=u16::MAX);
-    let deployer = Actor {
-        name: "ci".into(),
-        grant,
-    };
+    let deployer = Actor::new("ci", grant);
     let mut lists = fields::of::<api_types::service::ServiceSpec>();
     lists.retain(|field| field.kind != Kind::Text);
     let mut wrong = Vec::new();

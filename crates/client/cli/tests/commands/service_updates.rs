@@ -95,7 +95,7 @@ fn credentials_are_sent_only_with_registry_auth() {
     ));
     assert_eq!(
         daemon.request_lines().last().unwrap(),
-        "POST /services/s1/update?knownLabels=1&version=11"
+        "POST /services/s1/update?accept=unprotected&knownLabels=1&version=11"
     );
 }
 
@@ -112,7 +112,7 @@ fn force_increments_force_update() {
         daemon.request_lines(),
         [
             "GET /services/web?insertDefaults=false",
-            "POST /services/s1/update?registryAuthFrom=spec&knownLabels=1&version=11"
+            "POST /services/s1/update?registryAuthFrom=spec&accept=unprotected&knownLabels=1&version=11"
         ]
     );
     assert_eq!(
@@ -149,7 +149,7 @@ fn scale_and_rollback() {
     ));
     assert_eq!(
         daemon.request_lines().last().unwrap(),
-        "POST /services/s1/update?rollback=previous&knownLabels=1&version=11"
+        "POST /services/s1/update?rollback=previous&accept=other-volumes&knownLabels=1&version=11"
     );
     let cmd = run(
         &daemon,

@@ -62,7 +62,7 @@ fn a_dry_run_prints_the_full_plan() {
     assert_eq!(cmd.out, expected.join("\n"));
     assert_eq!(
         daemon.request_lines()[1],
-        "POST /services/s1/update?registryAuthFrom=spec&dryRun=1&knownLabels=1&version=11"
+        "POST /services/s1/update?registryAuthFrom=spec&accept=unprotected&dryRun=1&knownLabels=1&version=11"
     );
     let cmd = run(
         &daemon,
@@ -225,7 +225,7 @@ fn rollback_accepts_any_revision() {
     );
     assert_eq!(
         daemon.request_lines().last().unwrap(),
-        "POST /services/s1/update?rollback=previous&revision=1&knownLabels=1&version=11"
+        "POST /services/s1/update?rollback=previous&revision=1&accept=other-volumes&knownLabels=1&version=11"
     );
     let cmd = run(&daemon, &["service", "rollback", "--dry-run", "web"]);
     assert!(
@@ -236,7 +236,7 @@ fn rollback_accepts_any_revision() {
     );
     assert_eq!(
         daemon.request_lines().last().unwrap(),
-        "POST /services/s1/update?rollback=previous&dryRun=1&knownLabels=1&version=11"
+        "POST /services/s1/update?rollback=previous&accept=other-volumes&dryRun=1&knownLabels=1&version=11"
     );
 }
 

@@ -127,6 +127,8 @@ pub struct ScaleArgs {
     /// Exit immediately instead of waiting for the services to converge
     #[arg(short = 'd', long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = crate::parse::flag)]
     pub detach: Option<bool>,
+    #[command(flatten)]
+    accept: update::AcceptFlag,
 }
 
 /// Flags of `service rm`.
@@ -159,9 +161,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a ServiceCommand) -> BoxedFu
                 inspect_pretty(session, &args.services, &args.format, pretty, fetch).await
             }
             ServiceCommand::Update(args) => update::update(session, args).await,
-            ServiceCommand::Scale(args) => {
-                update::scale(session, &args.services, args.detach).await
-            }
+            ServiceCommand::Scale(args) => update::scale(session, args).await,
             ServiceCommand::Rm(args) => {
                 session
                     .each(&args.services, async |session: &mut Session, name: &str| {

@@ -81,7 +81,7 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
     let revision = args.to.map(|number| number.to_string());
     let mut query = vec![("rollback", "previous")];
     query.extend(revision.as_deref().map(|number| ("revision", number)));
-    query.extend(args.back.query());
+    query.push(args.back.query());
     let trial = [&query[..], &[DRY_RUN]].concat();
     let plan_in = |answer: &[u8]| api_types::from_json::<DryRunPlan>(answer).unwrap_or_default();
     if args.plan.dry_run {

@@ -15,6 +15,7 @@ use api_types::swarm_images::RESOLVE_IMAGE;
 use clap::Args;
 use client::{DRY_RUN, Error, Result};
 use console::session::{Session, object};
+use notation::conditions::{ACCEPT, Condition, Risk};
 
 /// Flags of `service update`.
 #[derive(Debug, Clone, Default, Args)]
@@ -43,6 +44,24 @@ pub struct UpdateArgs {
     pub(super) lists: ListFlags,
     #[command(flatten)]
     pub(super) own: OwnUpdateFlags,
+    #[command(flatten)]
+    pub(super) accept: AcceptFlag,
+}
+
+/// The flag of the commands that can add replicas.
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct AcceptFlag {
+    /// Let several replicas write to a protected volume. The service remembers it
+    #[arg(long, value_name = "NAME", value_parser = [Condition::SeveralWriters.name()])]
+    accept: Option<String>,
+}
+
+impl AcceptFlag {
+    fn apply(&self, spec: &mut ServiceSpec) {
+        if self.accept.is_some() {
+            Condition::SeveralWriters.add_to(&mut spec.labels);
+        }
+    }
 }
 
 impl UpdateArgs {
@@ -72,6 +91,7 @@ impl UpdateArgs {
             no_longer_stopped(spec);
         }
         self.lists.apply(spec)?;
+        self.accept.apply(spec);
         if self.force {
             // The value only has to differ, so wrapping around is fine.
             spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
@@ -190,7 +210,9 @@ pub(super) async fn update(session: &mut Session, args: &UpdateArgs) -> Result<(
     // Without a lookup, the manager cannot tell `--image` with a rebuilt tag from an update that leaves the image alone.
     let skips_lookup = args.image.is_some() && args.shared.no_resolve_image;
     let resolves = skips_lookup.then_some((RESOLVE_IMAGE, "1"));
-    let query: &[(&str, &str)] = &[keep, resolves.as_slice()].concat();
+    // Unlike a deploy, an update removes only the labels and mounts that its flags name.
+    let accept = [(ACCEPT, Risk::Unprotected.name())];
+    let query: &[(&str, &str)] = &[keep, resolves.as_slice(), &accept].concat();
     let plan = &args.shared.own.plan;
     if plan.dry_run {
         let answer = post(session, &service, &[query, &[DRY_RUN]].concat()).await?;
@@ -252,15 +274,11 @@ fn only_rollback(args: &UpdateArgs) -> Result<RollbackArgs> {
 }
 
 /// Sets the number of tasks of several services, `web=3`.
-pub(super) async fn scale(
-    session: &mut Session,
-    wanted: &[String],
-    detach: Option<bool>,
-) -> Result<()> {
+pub(super) async fn scale(session: &mut Session, args: &super::ScaleArgs) -> Result<()> {
     let mut scaled = Vec::new();
     let mut errors = Vec::new();
-    for pair in wanted {
-        match scale_one(session, pair).await {
+    for pair in &args.services {
+        match scale_one(session, pair, &args.accept).await {
             Ok((name, replicas)) => {
                 session
                     .console
@@ -273,7 +291,7 @@ pub(super) async fn scale(
             Err(err) => errors.push(format!("{}: {err}", pair.split('=').next().unwrap_or(pair))),
         }
     }
-    if detach != Some(true) {
+    if args.detach != Some(true) {
         for name in scaled {
             match progress::wait(session, Wait::new(&name, false)).await {
                 Ok(()) => {}
@@ -289,7 +307,11 @@ pub(super) async fn scale(
     }
 }
 
-async fn scale_one(session: &mut Session, pair: &str) -> Result<(String, u64)> {
+async fn scale_one(
+    session: &mut Session,
+    pair: &str,
+    accept: &AcceptFlag,
+) -> Result<(String, u64)> {
     let (name, number) = pair.split_once('=').ok_or_else(|| {
         Error::usage(format!(
             "invalid scale specifier '{pair}': write SERVICE=REPLICAS, for example web=3"
@@ -317,6 +339,7 @@ async fn scale_one(session: &mut Session, pair: &str) -> Result<(String, u64)> {
         }
     }
     no_longer_stopped(&mut service.spec);
+    accept.apply(&mut service.spec);
     write(session, &service, &[]).await?;
     Ok((name.to_owned(), replicas))
 }

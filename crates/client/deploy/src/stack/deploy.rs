@@ -40,7 +40,9 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
 
 async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
     label(&args.stack)?;
-    let (project, is_protected) = super::load::project(session, args).await?;
+    let mut args = args.clone();
+    let (project, is_protected) = super::load::project(session, &mut args).await?;
+    let args = &args;
     // The file may have been found in a parent directory.
     if args.files.compose_file.is_empty() {
         session

@@ -7,26 +7,50 @@ use compose::stack::protect;
 use compose::{Loaded, Project};
 use console::session::Session;
 
-use super::DeployArgs;
 use super::checkout::ProjectFiles;
 use super::protect::{refused, swarm};
+use super::{DeployArgs, history};
 use crate::project::{self, Disk, invalid};
 
-/// Also returns whether the daemon has answered, so that a mistake in the files is reported even without one.
-pub(super) async fn project(session: &Session, args: &DeployArgs) -> Result<(Project, Result<()>)> {
-    let (deployed, answer) = match super::parts::<Service>(session, "/services", &args.stack).await
-    {
+/// Adds the options of a removed stack to `args`. Also returns whether the daemon has answered, so that a mistake in the
+/// files is reported even without one.
+pub(super) async fn project(
+    session: &Session,
+    args: &mut DeployArgs,
+) -> Result<(Project, Result<()>)> {
+    let (deployed, answer) = match find(session, args).await {
         Ok(deployed) => (deployed, Ok(())),
         Err(err) => (Vec::new(), Err(err)),
     };
     let mut project = load(session, args, &deployed).await?;
-    let translates = protect::traefik_routes(args.protect.traefik_routes, &project, &deployed);
+    let kept = args.protect.removed.as_deref().cloned();
+    let kept = kept.unwrap_or_else(|| protect::remembered(&project, &deployed));
+    let translates = args.protect.traefik_routes.or(kept.traefik_routes);
     if translates == Some(true) && answer.is_ok() {
         let networks: Vec<Network> = session.client.get("/networks", &[]).await?;
         let replaced = protect::replace_traefik_networks(&mut project, &networks);
         project::warn(session, &replaced);
     }
     Ok((project, answer))
+}
+
+/// Returns the stack's services.
+async fn find(session: &Session, args: &mut DeployArgs) -> Result<Vec<Service>> {
+    let stack = &args.stack;
+    let deployed: Vec<Service> = super::parts(session, "/services", stack).await?;
+    if deployed.is_empty() {
+        let history = history::find(session, stack, history::RECENT).await?;
+        let removed = history.and_then(|it| it.removed);
+        args.protect.removed = removed
+            .filter(|it| *it != Default::default())
+            .map(|it| Box::new(it.into()));
+    }
+    if args.protect.removed.is_some() {
+        session.console.line_err(format!(
+            "Stack {stack} has kept its volumes since its removal, and so its options."
+        ));
+    }
+    Ok(deployed)
 }
 
 async fn load(session: &Session, args: &DeployArgs, deployed: &[Service]) -> Result<Project> {

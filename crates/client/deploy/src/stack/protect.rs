@@ -69,6 +69,9 @@ pub(super) struct Flags {
     /// remembers a risk, but not a loss
     #[arg(long, value_name = "NAME")]
     pub(super) accept: Vec<String>,
+    /// The options of a stack that was removed, and whose volumes have stayed.
+    #[arg(skip)]
+    pub(super) removed: Option<Box<notation::stack_options::StackOptions>>,
 }
 
 impl Flags {
@@ -79,7 +82,9 @@ impl Flags {
     /// Whether the stack is protected, before its files are read.
     pub(super) fn is_on(&self, deployed: &[Service]) -> bool {
         let is_protected = |it: &Service| it.spec.labels.contains_key(protect::PROTECTED);
-        (self.protect).map_or(deployed.iter().any(is_protected), |it| it != Mode::Off)
+        let was_on =
+            self.removed.iter().any(|it| it.protect.is_some()) || deployed.iter().any(is_protected);
+        (self.protect).map_or(was_on, |it| it != Mode::Off)
     }
 
     /// The flags, with those that the stack remembers.
@@ -101,6 +106,7 @@ impl Flags {
             omit: self.omit.iter().cloned().collect(),
             keep: self.keep.iter().cloned().collect(),
             accept: self.accept.iter().cloned().collect(),
+            removed: self.removed.as_deref().cloned(),
             ..Options::default()
         };
         given.complete(project, stack, deployed).map_err(invalid)

@@ -45,8 +45,9 @@ pub struct RestoreArgs {
     /// Return to the data that the last restore has replaced, or end a restore that has not finished
     #[arg(long, conflicts_with_all = ["at", "wait"])]
     undo: bool,
-    /// With --undo: give up an undo that cannot finish, and start the services on the data that the volumes have
-    #[arg(long, requires = "undo")]
+    /// Confirm that the stack's lost host is off, and restore on another. With --undo: give up an undo that cannot finish,
+    /// and start the services on the data that the volumes have
+    #[arg(long, conflicts_with_all = ["other", "wait"])]
     force: bool,
     /// Show the progress of the last restore until it ends
     #[arg(long, conflicts_with_all = ["at", "dry_run"])]
@@ -201,7 +202,13 @@ pub(super) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()>
                 "WARNING: the stack was deployed since then; 'starling stack rollback --to {number} {stack}' returns to the revision that has written this data"
             ));
         }
-        return restore_together(session, (stack, &chosen), (at, &args.flags), None).await;
+        return restore_together(
+            session,
+            (stack, &chosen),
+            (at, &args.flags, args.force),
+            None,
+        )
+        .await;
     };
     let names = chosen
         .iter()
@@ -233,7 +240,13 @@ pub(super) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()>
             "WARNING: the name of volume {volume} does not follow the stack's: deploy the copy from a file that has `name: {name}` in place of {volume}"
         ));
     }
-    restore_together(session, (stack, &chosen), (at, &args.flags), Some(new)).await?;
+    restore_together(
+        session,
+        (stack, &chosen),
+        (at, &args.flags, false),
+        Some(new),
+    )
+    .await?;
     match args.start && !args.flags.dry_run {
         true => start_copy(session, stack, copy).await,
         false => Ok(()),

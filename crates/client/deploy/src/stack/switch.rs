@@ -73,7 +73,7 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
     let (to, back, args) = (args.to.map(|it| it.to_string()), &args.back, &args.common);
     let last = args.last_revision(session).await?;
     let mut query = Vec::from_iter(to.as_deref().map(|it| ("to", it)));
-    query.extend(back.query());
+    query.push(back.query());
     let mut answer = StackRollbackResponse::default();
     if args.dry_run || back.code_only || !back.yes {
         let trial = [&query[..], &[DRY_RUN]].concat();

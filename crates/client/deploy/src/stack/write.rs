@@ -23,6 +23,9 @@ use console::session::{Session, object};
 /// The largest body that the daemon reads, in bytes. It may close the connection on a larger one.
 const MAX_BODY: usize = 4 << 20;
 
+/// The deploy has compared the stack's protection with its options, and its files say how many replicas share a volume.
+const ACCEPTED: (&str, &str) = (notation::conditions::ACCEPT, "unprotected,several-writers");
+
 /// The IDs of the images whose note has been printed. One image may have a name for each service.
 #[derive(Default)]
 pub(super) struct Notes(BTreeSet<String>);
@@ -213,7 +216,7 @@ async fn record(
     } else {
         let path = history::path(&args.stack, "/deploy")?;
         let resolves = args.follows_tags().then_some((RESOLVE_IMAGE, "1"));
-        let query: &[(&str, &str)] = &[query, resolves.as_slice()].concat();
+        let query: &[(&str, &str)] = &[query, resolves.as_slice(), &[ACCEPTED]].concat();
         match session.client.post_json(&path, query, Some(request)).await {
             Err(Error::Api {
                 status: 501,
@@ -252,7 +255,7 @@ pub(super) async fn send<T: DeserializeOwned>(
     let built = survey.builds.id_for(spec).map(|id| (BUILT_IMAGE, id));
     let query: &[(&str, &str)] = &[
         query,
-        &[(KNOWN_LABELS, "1")],
+        &[(KNOWN_LABELS, "1"), ACCEPTED],
         resolves.as_slice(),
         built.as_slice(),
     ]

@@ -1,6 +1,6 @@
 //! Rollbacks of only the code, which keep today's volumes, secrets and settings.
 
-use super::switches::switches_volume;
+use super::switched_volume;
 use super::{StackMember, StackRevision};
 use crate::{Service, ServiceSpec};
 use notation::reference::split_domain;
@@ -52,7 +52,7 @@ impl StackRevision {
     /// database.
     pub fn has_other_volume(&self, service: &Service) -> bool {
         let then = self.service(&service.spec.name);
-        then.is_some_and(|it| switches_volume(&service.spec, &it.spec))
+        then.is_some_and(|it| switched_volume(&service.spec, &it.spec).is_some())
     }
 
     /// The stack's current `services`, with the code that they had in this revision.

@@ -6,6 +6,7 @@
 use super::StackRestore;
 use crate::handover::Handover;
 use crate::{Meta, SecretOrConfigId, ServiceId, ServiceSpec, TaskId, Timestamp};
+pub use notation::stack_options::StackOptions;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
 pub const TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
 
-/// The history of a stack. Written by the store, which removes it with the stack's last service.
+/// A stack with its history. Written by the store. It lasts while it has services, or one of its volumes has a claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stack {
     /// The value of its services' stack label.
@@ -27,6 +28,17 @@ pub struct Stack {
     pub revisions: Vec<Arc<StackRevision>>,
     /// Its last restore. While that is open, the stack stays without services and revisions too.
     pub restore: Option<Box<StackRestore>>,
+    /// What it had when it last lost all its services, and with them its revisions.
+    pub removed: Option<Box<RemovedStack>>,
+}
+
+/// What the first deploy after `stack rm` continues.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RemovedStack {
+    /// The options of its last deploy.
+    pub options: StackOptions,
+    /// The volumes of its services that had claims.
+    pub volumes: Vec<String>,
 }
 
 /// The services of a stack at one time.
@@ -151,7 +163,7 @@ pub enum StackAction {
     Restore(Box<StackRestore>),
     /// Promotes all canaries.
     Promote,
-    /// Removes the history of a stack that has no services, and the volumes of a [disposable](super::disposable) one.
+    /// Removes the revisions of a stack that has no services, and the volumes of a [disposable](super::disposable) one.
     Forget,
 }
 
@@ -224,7 +236,7 @@ pub enum StackStep {
         /// The new one.
         to: Handover,
     },
-    /// Removes the history.
+    /// Removes the revisions.
     Forget,
 }
 

@@ -34,6 +34,8 @@ pub struct StackRestore {
     pub volumes: Vec<RestoredVolume>,
     /// The services that it has stopped, by name. Written by the leader.
     pub stopped: Vec<String>,
+    /// Until its switch begins, the volumes of the last restore that had one. Written by the leader.
+    pub earlier: Vec<RestoredVolume>,
 }
 
 /// A volume of a restore.
@@ -47,7 +49,7 @@ pub struct RestoredVolume {
     pub source_until: Timestamp,
     /// The node of its claim when the restore last looked.
     pub from: NodeId,
-    /// The node that gets the backup. It differs from `from` only if that was lost during the switch.
+    /// The node that gets the backup. It differs from `from` only if that is lost.
     pub to: NodeId,
     /// The name of the retired copy that has the backup until the switch.
     pub copy: String,
@@ -63,12 +65,14 @@ pub struct RestoredVolume {
     pub replaced_at: Timestamp,
     /// Whether the volume has its new data.
     pub is_switched: bool,
+    /// Whether `from` was lost when the restore began, and the user has confirmed that it is off.
+    pub is_forced: bool,
 }
 
 /// How far a restore has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RestorePhase {
-    /// The backups are copied to the volumes' nodes.
+    /// The backups are copied to the volumes' nodes, and those that the restore passes over are held.
     #[default]
     Copying,
     /// The services are stopped, and their tasks end.
@@ -97,6 +101,7 @@ impl RestoredVolume {
             is_copied: false,
             replaces: String::new(),
             is_switched: false,
+            is_forced: false,
         }
     }
 }
@@ -130,11 +135,19 @@ impl StackRestore {
         self.phase != RestorePhase::Succeeded && (self.began_mixed || self.has_begun_to_switch())
     }
 
-    /// The restore that gives the volumes the data which this one replaces.
+    /// The volumes whose data this restore has replaced, or else the last one that has replaced any.
+    pub fn replaced(&self) -> impl Iterator<Item = &RestoredVolume> {
+        let all = match self.has_begun_to_switch() {
+            true => &self.volumes,
+            false => &self.earlier,
+        };
+        all.iter().filter(|it| !it.replaces.is_empty())
+    }
+
+    /// The restore that gives the volumes the [replaced](Self::replaced) data again.
     #[must_use]
     pub fn undo(&self) -> StackRestore {
-        let replaced = self.volumes.iter().filter(|it| !it.replaces.is_empty());
-        let back = replaced.map(|it| RestoredVolume {
+        let back = self.replaced().map(|it| RestoredVolume {
             is_copied: true,
             source_until: it.replaced_at,
             ..RestoredVolume::new(it.name.clone(), it.replaces.clone(), String::new(), &it.to)
@@ -142,7 +155,6 @@ impl StackRestore {
         StackRestore {
             number: self.number + 1,
             step: self.step,
-            phase: RestorePhase::Stopping,
             began_mixed: self.may_be_mixed(),
             volumes: back.collect(),
             ..StackRestore::default()

@@ -46,9 +46,36 @@ impl ServiceSpec {
             false => self.task.restart_policy().condition == RestartCondition::None,
         }
     }
+
+    /// Stops or starts it, as `service stop` and `service start` do.
+    pub fn set_stopped(&mut self, is_stopped: bool) {
+        if self.stopped.is_some() == is_stopped {
+            return;
+        }
+        let count = self.stopped.unwrap_or(self.replicas());
+        self.stopped = is_stopped.then_some(count);
+        if let Mode::Replicated { replicas } = &mut self.mode {
+            *replicas = Some(if is_stopped { 0 } else { count });
+        }
+    }
+
+    /// Whether going back from `current` to this spec would stop a service that runs. A stop was meant for its time, such as
+    /// a restore or the copy of a volume. That of a migration stays, or the migration would run again.
+    fn restores_stop(&self, current: &ServiceSpec) -> bool {
+        self.stopped.is_some() && current.stopped.is_none() && !self.runs_once()
+    }
 }
 
 impl Service {
+    /// The spec that a rollback without a revision gives it: the previous one, without that one's stop.
+    pub fn rollback_spec(&self) -> Option<Arc<ServiceSpec>> {
+        let mut spec = self.previous_spec.clone()?;
+        if spec.restores_stop(&self.spec) {
+            Arc::make_mut(&mut spec).set_stopped(false);
+        }
+        Some(spec)
+    }
+
     /// Whether its job counts as completed without a run.
     pub fn is_skipped(&self) -> bool {
         self.spec.is_one_off() && self.job.is_some_and(|it| it.is_skipped)
@@ -92,17 +119,21 @@ fn back(current: &ServiceSpec, then: &ServiceSpec) -> ServiceSpec {
     if from == to && current.registry_auth.is_some() {
         spec.registry_auth.clone_from(&current.registry_auth);
     }
+    if then.restores_stop(current) {
+        spec.set_stopped(false);
+    }
+    // Whoever has stopped it starts it again, as after a deploy.
+    let keeps_mounts = then.task.container.mounts == current.task.container.mounts;
+    if current.stopped.is_some() && keeps_mounts && !current.runs_once() && !then.runs_once() {
+        spec.set_stopped(true);
+    }
     spec
 }
 
 /// `spec` in a form that repeats no migration. A job needs none, because the leader skips its run.
 fn without_run(mut spec: Arc<ServiceSpec>) -> Arc<ServiceSpec> {
     if spec.runs_once() && !spec.mode.is_job() && spec.stopped.is_none() {
-        let spec = Arc::make_mut(&mut spec);
-        spec.stopped = Some(spec.replicas());
-        if let Mode::Replicated { replicas } = &mut spec.mode {
-            *replicas = Some(0);
-        }
+        Arc::make_mut(&mut spec).set_stopped(true);
     }
     spec
 }
@@ -154,7 +185,11 @@ impl StackRevision {
             let current = left.get(then.name.as_str()).copied();
             // No update changes the kind of mode.
             let Some(current) = current.filter(|it| it.spec.mode.is_same_kind(&then.mode)) else {
-                steps.push(RollbackStep::Create(without_run(Arc::clone(then))));
+                let mut spec = Arc::clone(then);
+                if then.stopped.is_some() && !then.runs_once() {
+                    Arc::make_mut(&mut spec).set_stopped(false);
+                }
+                steps.push(RollbackStep::Create(without_run(spec)));
                 continue;
             };
             left.remove(then.name.as_str());

@@ -31,11 +31,13 @@ fn secrets(spec: &ServiceSpec) -> BTreeMap<String, String> {
     files.chain(variables).chain(logins).collect()
 }
 
-/// Whether a path has another volume after the change.
-pub(super) fn switches_volume(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let is = volumes(new);
-    let mut was = volumes(old).into_iter();
-    was.any(|(path, source)| is.get(&path).is_some_and(|it| *it != source))
+/// A path that has another volume after the change, with both volumes.
+pub fn switched_volume(old: &ServiceSpec, new: &ServiceSpec) -> Option<[String; 3]> {
+    let mut is = volumes(new);
+    volumes(old).into_iter().find_map(|(path, was)| {
+        let is = is.remove(&path).filter(|it| *it != was)?;
+        Some([path, was, is])
+    })
 }
 
 /// A sentence for each volume and secret that changes when the earlier spec `new` takes the place of the `old` ones.
@@ -66,14 +68,6 @@ pub fn switches(old: &[&ServiceSpec], new: &ServiceSpec) -> Vec<String> {
         [Some(was), None] => Some(format!("loses secret {was}, {place}")),
         [None, is] => Some(format!("gets secret {} again, as {place}", is?)),
     });
-    // Whoever carries data to another volume has stopped the service before the deploy.
-    let stops = new.stopped.is_some() && old.iter().all(|it| it.stopped.is_none());
-    let stop = stops.then(|| {
-        format!(
-            "is stopped, as it was then: run 'starling service start {}'",
-            new.name
-        )
-    });
-    let all = of_volumes.chain(of_secrets).chain(stop);
+    let all = of_volumes.chain(of_secrets);
     all.map(|it| format!("service {} {it}", new.name)).collect()
 }

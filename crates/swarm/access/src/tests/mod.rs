@@ -52,10 +52,7 @@ fn deployer() -> Actor {
         builds: false,
         disposable: false,
     };
-    Actor {
-        name: "ci".into(),
-        grant,
-    }
+    Actor::new("ci", grant)
 }
 
 fn admin() -> Actor {
@@ -227,7 +224,7 @@ impl World {
 
     /// Adds the cluster with the users [`admin`] and [`deployer`], and the node `n1` with the host name `db`.
     fn in_cluster(mut self) -> World {
-        let user = |Actor { name, grant }| User {
+        let user = |Actor { name, grant, .. }| User {
             id: format!("id-{name}"),
             name,
             grant,

@@ -184,23 +184,28 @@ pub fn of_network(
     ))
 }
 
-/// The event for a stack's new revision or outcome, a Starling extension.
+/// The event for a stack's new revision or outcome, or for a new phase of its restore. A Starling extension.
 pub fn of_stack(old: Option<&Stack>, new: Option<&Stack>, index: u64, now: i64) -> Option<Event> {
-    let subject = new.or(old)?;
-    let attributes = StringMap::from([
-        ("name".into(), subject.name.clone()),
-        (model::actor::STACK_LABEL.into(), subject.name.clone()),
-        ("revision".into(), subject.number().to_string()),
-        ("outcome".into(), subject.last()?.outcome.name().into()),
+    let name = &new.or(old)?.name;
+    let mut attributes = StringMap::from([
+        ("name".into(), name.clone()),
+        (STACK_LABEL.into(), name.clone()),
     ]);
-    Some(indexed(
-        "stack",
-        action(old, new),
-        &subject.name,
-        attributes,
-        index,
-        now,
-    ))
+    let [was, is] = [old, new].map(|it| it?.restore.as_deref());
+    if let Some(restore) = is.filter(|it| was != Some(it)) {
+        let is_news = was.is_none_or(|it| (it.number, it.phase) != (restore.number, restore.phase));
+        let action = restore.at.map_or("undo", |_| "restore");
+        attributes.insert("restore".into(), restore.number.to_string());
+        attributes.insert("phase".into(), restore.phase.name().into());
+        return is_news.then(|| indexed("stack", action, name, attributes, index, now));
+    }
+    // A stack that only its volumes keep counts as removed.
+    let [old, new] = [old, new].map(|it| it.filter(|it| it.last().is_some()));
+    let last = new.or(old)?.last()?;
+    attributes.insert("revision".into(), last.number.to_string());
+    attributes.insert("outcome".into(), last.outcome.name().into());
+    let action = action(old, new);
+    Some(indexed("stack", action, name, attributes, index, now))
 }
 
 /// The event of a volume's failover or move, a Starling extension.

@@ -11,7 +11,7 @@ pub(crate) use simulation::{SequentialIds, Simulation};
 
 use super::Limits;
 use super::requests::{self, Rejected, RequestContext};
-use model::actor::{Grant, UserRole};
+use model::actor::UserRole;
 use model::control::{ControlError, Write};
 use model::plan::WritePlan;
 use model::stack::StackAction;
@@ -31,17 +31,24 @@ pub fn plan(
     limits: &Limits,
     write: Write,
 ) -> Result<WritePlan, ControlError> {
-    let admin = Grant::of(UserRole::Admin);
-    plan_as(&admin, |_| Ok(()), &|_, _, _| (), state, now, limits, write)
+    plan_as(
+        &model::Actor::root(),
+        |_| Ok(()),
+        &|_, _, _| (),
+        state,
+        now,
+        limits,
+        write,
+    )
 }
 
-/// Like [`plan`], but its refusals and notes name only the services that `grant` may see, and it checks keys.
+/// Like [`plan`], but its refusals and notes name only the services that `actor` may see, and it checks keys.
 /// `review` gets the states before and after the write, and adds to the plan.
 ///
 /// # Errors
 /// As [`plan`].
 pub fn plan_as(
-    grant: &Grant,
+    actor: &model::Actor,
     check_key: crate::CheckKey,
     review: &dyn Fn(&Store, &mut Store, &mut WritePlan),
     mut state: Store,
@@ -49,7 +56,7 @@ pub fn plan_as(
     limits: &Limits,
     write: Write,
 ) -> Result<WritePlan, ControlError> {
-    let subject = Subject::of(&write)?;
+    let (subject, grant) = (Subject::of(&write)?, &actor.grant);
     let is_reviewed = matches!(write, Write::Stack(_) | Write::MoveVolume { .. });
     let before = state.clone();
     let mut ids = SequentialIds::default();
@@ -61,7 +68,8 @@ pub fn plan_as(
         grant,
         check_key,
     };
-    let (changes, _) = requests::predict(&mut context, write).map_err(|Rejected(e)| e)?;
+    let (changes, _) =
+        requests::predict(&mut context, write, &actor.risks()).map_err(|Rejected(e)| e)?;
     if matches!(subject, Subject::NoTask) {
         let mut plan = WritePlan::default();
         if is_reviewed

@@ -4,6 +4,7 @@ mod audit;
 mod claims;
 pub(crate) mod cluster;
 mod failover;
+mod guard;
 mod moves;
 pub(crate) mod networks;
 mod nodes;
@@ -24,7 +25,9 @@ mod volume_backups;
 
 use super::io::{Output, ProposalToken, RequestToken};
 use super::{Leader, Step};
-use crate::writers::{self, Proposed};
+use crate::writers::Proposed;
+use guard::decide_guarded;
+pub use guard::ensure_stays_protected;
 use model::actor::{Grant, UserRole};
 use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest, Written};
@@ -32,6 +35,7 @@ use model::routing::RoutingWrite;
 use model::{
     Change, IdSource, Network, Proposal, Refusal, Service, ServiceSpec, Timestamp, validate,
 };
+use notation::conditions::Risk;
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -259,7 +263,8 @@ impl Leader {
         let decided = self.isolated(|| {
             let record = audit::record(&context, &asked);
             let in_flight = self.requests.writers.values().flatten();
-            let planned = decide_with_writers(&mut context, asked.write, false, in_flight);
+            let accepted = actor.risks();
+            let planned = decide_guarded(&mut context, (asked.write, &accepted), false, in_flight);
             Ok((planned.map_err(|Rejected(error)| error)?, record))
         });
         match decided {
@@ -382,22 +387,13 @@ pub(crate) fn decide_own(
     }
 }
 
-/// As [`decide`], for a client's request, which may add no [second writer](writers) to a volume.
-fn decide_with_writers<'a>(
+/// Decides a client's request for a prediction.
+pub(crate) fn predict(
     context: &mut RequestContext<'_>,
     write: Write,
-    is_dry_run: bool,
-    in_flight: impl Iterator<Item = &'a Proposed>,
-) -> Result<(Vec<Change>, Written, Vec<Proposed>), Rejected> {
-    let check = writers::Check::of(&write, is_dry_run);
-    let (changes, written) = decide(context, write)?;
-    let added = check.map(|it| it.run(context, &changes, in_flight));
-    Ok((changes, written, added.transpose()?.unwrap_or_default()))
-}
-
-/// The same for a prediction.
-pub(crate) fn predict(context: &mut RequestContext<'_>, write: Write) -> Planned {
-    let (mut changes, written, _) = decide_with_writers(context, write, true, [].iter())?;
+    accepted: &[Risk],
+) -> Planned {
+    let (mut changes, written, _) = decide_guarded(context, (write, accepted), true, [].iter())?;
     changes.extend(audit::predicted_record(context));
     Ok((changes, written))
 }

@@ -129,11 +129,11 @@ pub(super) fn rollback(
     in_sequence(service.meta.version, version)?;
     let (spec, cause, message) = match to {
         None => {
-            let Some(previous) = &service.previous_spec else {
+            let Some(previous) = service.rollback_spec() else {
                 return precondition(format!("service {id} does not have a previous spec"));
             };
             let message = "manually requested rollback".to_owned();
-            (Arc::clone(previous), RevisionCause::Rollback(0), message)
+            (previous, RevisionCause::Rollback(0), message)
         }
         Some(number) => {
             let spec = revision(service, number)?;

@@ -32,10 +32,7 @@ pub(super) fn ask(harness: &mut Harness, write: Write) -> Result<Written, Contro
     let token = RequestToken(harness.last_request);
     let request = WriteRequest {
         id: RequestId(harness.last_request.into()),
-        actor: Arc::new(Actor {
-            name: "ci".into(),
-            grant: shop(),
-        }),
+        actor: Arc::new(Actor::new("ci", shop())),
         write,
         retry_after: None,
     };
@@ -119,7 +116,7 @@ fn refusals_name_no_service_of_another_stack() {
     }));
     let (state, limits) = (harness.store.clone(), Limits::default());
     let dry_run = crate::plan_as(
-        &shop(),
+        &model::Actor::new("ann", shop()),
         |_| Ok(()),
         &|_, _, _| (),
         state,

@@ -83,10 +83,7 @@ fn deployment(h: &Harness, spec: ServiceSpec, timeout: Option<Duration>) -> Writ
 /// Sends a write as that user, or as root if there is none.
 fn ask(h: &mut Harness, user: &str, write: Write) -> Result<Written, ControlError> {
     let known = h.store.cluster().unwrap().users.named(user);
-    let actor = known.map_or_else(Actor::root, |it| Actor {
-        name: it.name.clone(),
-        grant: it.grant.clone(),
-    });
+    let actor = known.map_or_else(Actor::root, |it| Actor::new(&it.name, it.grant.clone()));
     h.last_request += 1;
     let token = RequestToken(h.last_request);
     let request = WriteRequest {
@@ -407,7 +404,7 @@ fn what_if_leaves_out_a_disposable_stack_even_before_its_first_deploy() {
     let (own, write) = (grant(&["pr-*"], true), deployment(&h, db("pr-2"), None));
     let limits = Limits::default();
     let plan = crate::plan::plan_as(
-        &own,
+        &model::Actor::new("ann", own.clone()),
         |_| Ok(()),
         &warn,
         h.store.clone(),

@@ -703,12 +703,22 @@ impl Harness {
     }
 
     fn send(&mut self, write: Write) -> RequestToken {
+        self.send_accepting(&[], write)
+    }
+
+    fn send_accepting(
+        &mut self,
+        risks: &[notation::conditions::Risk],
+        write: Write,
+    ) -> RequestToken {
+        let mut actor = model::Actor::root();
+        actor.accepted = risks.iter().map(|it| it.name().into()).collect();
         self.last_request += 1;
         let number = self.last_request;
         let token = RequestToken(number);
         let request = WriteRequest {
             id: RequestId(number.into()),
-            actor: model::Actor::root().into(),
+            actor: actor.into(),
             write,
             retry_after: None,
         };
@@ -717,7 +727,15 @@ impl Harness {
     }
 
     fn execute(&mut self, write: Write) -> Result<Written, ControlError> {
-        let token = self.send(write);
+        self.execute_accepting(&[], write)
+    }
+
+    fn execute_accepting(
+        &mut self,
+        risks: &[notation::conditions::Risk],
+        write: Write,
+    ) -> Result<Written, ControlError> {
+        let token = self.send_accepting(risks, write);
         while !self.replies.contains_key(&token) {
             assert!(self.commit(), "the request is not answered");
         }

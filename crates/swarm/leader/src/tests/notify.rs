@@ -76,10 +76,7 @@ fn only_admins_change_receivers() {
         UserRole::Deployer,
         UserRole::Admin,
     ] {
-        let actor = Actor {
-            name: "ann".into(),
-            grant: Grant::of(role),
-        };
+        let actor = Actor::new("ann", Grant::of(role));
         for change in [add("", 0), ReceiverChange::Remove("json".into())] {
             let admitted = access::admit_kind(&actor, &Write::Receivers(Box::new(change)));
             assert_eq!(admitted.is_ok(), role == UserRole::Admin);

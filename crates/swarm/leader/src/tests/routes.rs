@@ -202,7 +202,7 @@ fn conflicts_name_the_other_service_and_dry_runs_list_routes() {
     );
     let plan = |role, write| {
         crate::plan_as(
-            &Grant::of(role),
+            &model::Actor::new("ann", Grant::of(role)),
             |_| Ok(()),
             &|_, _, _| (),
             h.store.clone(),
@@ -281,7 +281,7 @@ fn the_secrets_of_routes_are_limited_for_a_service_a_deployer_and_the_swarm() {
         grant.stacks.extend(stacks.iter().map(|it| it.to_string()));
         let (state, limits, write) = (h.store.clone(), Limits::default(), create(with("a", 0..1)));
         let plan = crate::plan_as(
-            &grant,
+            &model::Actor::new("ann", grant.clone()),
             |_| Ok(()),
             &|_, _, _| (),
             state,

@@ -3,12 +3,15 @@
 mod atomic;
 mod code;
 mod first_starts;
+mod guard;
 mod handovers;
 mod one_off;
 mod records;
+mod removal;
 mod restores;
 mod returns;
 mod rights;
+mod stops;
 mod writers;
 
 use super::*;
@@ -193,6 +196,25 @@ fn history(h: &Harness) -> String {
         .iter()
         .map(|it| format!("{} {}", it.cause.name(), it.outcome.name()));
     Vec::from_iter(each).join(", ")
+}
+
+fn update_of(h: &Harness, spec: &ServiceSpec) -> Write {
+    let old = h.store.service_by_name(&spec.name).unwrap();
+    Write::UpdateService {
+        id: old.id.clone(),
+        version: old.meta.version,
+        spec: Arc::new(spec.clone()),
+    }
+}
+
+fn rollback_of(h: &Harness, name: &str) -> Write {
+    let id = id(h, name);
+    let version = h.service(&id).meta.version;
+    Write::RollbackService {
+        id,
+        version,
+        to: None,
+    }
 }
 
 fn removal(id: &SecretOrConfigId) -> Write {

@@ -278,7 +278,7 @@ impl Harness {
         };
         let (state, limits) = (self.store.clone(), Limits::default());
         crate::plan_as(
-            &admin,
+            &model::Actor::new("ann", admin.clone()),
             |_| Ok(()),
             &warn,
             state,

@@ -118,7 +118,9 @@ pub fn worse_after(
         grant,
         check_key,
     };
-    let (changes, _) = requests::predict(&mut context, write).map_err(|Rejected(error)| error)?;
+    // The dry run of the write has asked about its risks.
+    let (changes, _) = requests::predict(&mut context, write, &notation::conditions::Risk::ALL)
+        .map_err(|Rejected(error)| error)?;
     // With the only host, everything stops anyway.
     if view.nodes().len() == 1 {
         return Ok(WhatIf::default());

@@ -1,7 +1,7 @@
 //! Fits a write to the leader's log format. A leader of the previous release would ignore unknown fields and report success.
 
 use super::{ATTEMPT_TIMEOUT, Failed, LocalControl, forward, orders};
-use model::control::{ControlError, Write};
+use model::control::{ControlError, Write, WriteRequest};
 use tonic::transport::Channel;
 use wire::log::formats;
 use wire::pb::control::FormatRequest;
@@ -16,6 +16,16 @@ pub(super) async fn admit(
     let write = orders::in_format(write.clone(), format);
     is_known(here, &write, format).map_err(Failed::Final)?;
     Ok(write)
+}
+
+/// A leader of 0.7.0 expects that the manager which got a request has kept it from ending a stack's protection.
+pub(super) fn guard(here: &LocalControl, request: &WriteRequest) -> Result<(), ControlError> {
+    let (view, actor) = (here.machine.view(), &request.actor);
+    match leader::ensure_stays_protected(&view, &request.write, &actor.risks()) {
+        // The leader refuses one that is not allowed, without a word about the stack.
+        Err(error) if access::admit(&view, actor, request.write.clone()).is_ok() => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Refuses a write that `format` cannot represent.

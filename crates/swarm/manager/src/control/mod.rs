@@ -275,8 +275,9 @@ impl LocalControl {
         let format = self.format();
         let write = orders::in_format(write, format);
         leaders_format::is_known(self, &write, format)?;
-        let (here, limits, grant) = (self.clone(), self.driver.limits(), actor.grant.clone());
+        let (here, limits, caller) = (self.clone(), self.driver.limits(), actor.clone());
         let predict = move |state| {
+            let grant = &caller.grant;
             let review = |before: &store::Store,
                           after: &mut store::Store,
                           plan: &mut model::plan::WritePlan| {
@@ -287,11 +288,11 @@ impl LocalControl {
                         .push("the hosts and the protection of volumes were not checked".into());
                 }
                 plan.notes
-                    .extend(::problems::of_dry_run(after, &grant, &write));
-                here.check_plan(before, after, (&grant, &write), plan);
+                    .extend(::problems::of_dry_run(after, grant, &write));
+                here.check_plan(before, after, (grant, &write), plan);
             };
             plan_as(
-                &grant,
+                &caller,
                 crate::certificates::check_key,
                 &review,
                 state,
@@ -371,6 +372,7 @@ async fn forward_alone(
     leader: Channel,
     request: &WriteRequest,
 ) -> Result<Written, Failed> {
+    leaders_format::guard(here, request).map_err(Failed::Final)?;
     let request = WriteRequest {
         write: leaders_format::admit(here, &leader, &request.write).await?,
         ..request.clone()

@@ -41,6 +41,8 @@ pub(super) fn of_service(service: &Service) -> Option<Problem> {
             Condition::PlainPort => "a port that it serves with HTTPS is also open without TLS",
             Condition::TraefikRoute => "it has routes although it lacks traefik.enable",
             Condition::OpenNetwork => "one of its networks is more open than its file says",
+            Condition::SeveralWriters if spec.concurrent_tasks() <= 1 => continue,
+            Condition::SeveralWriters => "several of its replicas write to one volume",
         }));
     }
     (!all.is_empty()).then(|| {

@@ -97,18 +97,6 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// An open restore stays, or its volumes could remain half switched.
-    fn forget_stack(&mut self, name: &String) {
-        match self.tables.stacks.get(name).map(|it| Stack::clone(it)) {
-            Some(stack) if stack.open_restore().is_some() => self.put(Stack {
-                revisions: Vec::new(),
-                ..stack
-            }),
-            Some(_) => self.remove::<Stack>(name),
-            None => {}
-        }
-    }
-
     fn revision_of_stack(&self, name: &str, cause: StackCause) -> StackRevision {
         let is_found = cause == StackCause::Found;
         let members = self.tables.services_in(name);

@@ -96,6 +96,7 @@ fn record(f: &mut Fixture, cause: StackCause) {
         meta: Meta::default(),
         revisions: vec![Arc::new(revision)],
         restore: None,
+        removed: None,
     };
     f.store.tables.stacks.insert("shop".into(), Arc::new(stack));
 }

@@ -4,16 +4,19 @@ use super::rules::{OmitDefault, Required};
 use crate::pb::{control, objects as pb};
 use model::handover::{Handover, LentRoute};
 use model::stack::{
-    DeployedService, RestoredVolume, Stack, StackAction, StackChange, StackDeploy, StackFailure,
-    StackMember, StackRestore, StackRevision, StackSource, StackStep, StackWrite,
+    DeployedService, RemovedStack, RestoredVolume, Stack, StackAction, StackChange, StackDeploy,
+    StackFailure, StackMember, StackOptions, StackRestore, StackRevision, StackSource, StackStep,
+    StackWrite,
 };
 
 const SPEC: Required = Required("the spec of a service");
 
 messages! {
-    Stack = pb::Stack { name, meta: Required("the metadata of a stack"), revisions, restore }
-    StackRestore = pb::StackRestore { number, step, at, phase, since, obstacle, is_cancelled, volumes, stopped, began_mixed, warnings }
-    RestoredVolume = pb::RestoredVolume { name, source, from, to, copy, bytes, total, is_copied, replaces, is_switched, source_until, replaced_at }
+    Stack = pb::Stack { name, meta: Required("the metadata of a stack"), revisions, restore, removed }
+    RemovedStack = pb::RemovedStack { options: OmitDefault, volumes }
+    StackOptions = pb::StackOptions { protect, spread, backup_every, absolute_volumes, traefik_routes, upload, omit, https, accepted }
+    StackRestore = pb::StackRestore { number, step, at, phase, since, obstacle, is_cancelled, volumes, stopped, began_mixed, warnings, earlier }
+    RestoredVolume = pb::RestoredVolume { name, source, from, to, copy, bytes, total, is_copied, replaces, is_switched, source_until, replaced_at, is_forced }
     StackRevision = pb::StackRevision {
         number, index, created_at, user, cause, restores, timeout, outcome, since, failure, services, source: OmitDefault,
     }

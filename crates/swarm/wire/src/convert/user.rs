@@ -15,7 +15,7 @@ const GRANT: Required = Required("the grant of a user");
 const CERTIFICATE: Required = Required("the certificate of a user");
 
 messages! {
-    Actor = pb::Actor { name, grant: Required("the grant of an actor") }
+    Actor = pb::Actor { name, grant: Required("the grant of an actor"), accepted }
     Grant = pb::Grant { role, stacks, ports, hosts, builds, disposable }
     AuditRecord = pb::AuditRecord { at, user, action, object }
     Users = pb::Users { ca, list, disposable, disposed }

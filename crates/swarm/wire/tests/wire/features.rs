@@ -24,6 +24,7 @@ fn evidence(feature: Feature) -> &'static str {
         ContainerDetails => "ContainerStatus.details ",
         BucketVersions => "BackupTarget.keeps_versions ",
         AutoEncryption | ClosedClones => "UpdateConfig.is_order_unset ",
+        EarlierRestores => "StackRestore.earlier ",
         HostRoutes => "NodeDescription.routes ",
     }
 }

@@ -26,9 +26,10 @@ async fn send(
 pub(super) async fn check(
     session: &Session,
     stack: &str,
+    query: Query<'_>,
     request: &StackRestoreRequest,
 ) -> Result<()> {
-    send(session, stack, &[DRY_RUN], Some(request))
+    send(session, stack, &[query, &[DRY_RUN]].concat(), Some(request))
         .await
         .map(drop)
 }
@@ -36,9 +37,10 @@ pub(super) async fn check(
 pub(super) async fn restore(
     session: &mut Session,
     stack: &str,
+    query: Query<'_>,
     request: &StackRestoreRequest,
 ) -> Result<()> {
-    let begun = send(session, stack, &[], Some(request)).await?;
+    let begun = send(session, stack, query, Some(request)).await?;
     follow_restore(session, stack, begun.number).await
 }
 

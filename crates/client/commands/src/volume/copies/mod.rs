@@ -24,6 +24,10 @@ use console::listing::{Format, Layout, Row, row};
 use console::session::Session;
 use inventory::{Entry, Inventory, Kind};
 use notation::units::human_duration;
+use std::time::Duration;
+
+/// How long `volume copies` waits for the backups. It is needed when a host is lost, and the other copies need no bucket.
+const LIST_LIMIT: Duration = Duration::from_secs(10);
 
 const LAYOUT: Layout = Layout {
     headings: &[
@@ -66,7 +70,7 @@ pub(super) async fn list(session: &mut Session, args: &CopiesArgs) -> Result<()>
     let (mut inventory, gap) = read_copies(session, &args.volume).await?;
     let gaps = Vec::from_iter(
         gap.into_iter()
-            .chain(add_backups(session, &mut inventory).await),
+            .chain(add_backups(session, &mut inventory, LIST_LIMIT).await),
     );
     if inventory.entries.is_empty() && gaps.is_empty() {
         return Err(Error::Failed(format!(
@@ -108,8 +112,16 @@ async fn read_copies(session: &Session, volume: &str) -> Result<(Inventory, Opti
 }
 
 /// Adds the backups in the volume's repository. If that cannot be read, the claim still knows the last one.
-async fn add_backups(session: &Session, inventory: &mut Inventory) -> Option<Gap> {
-    let error = match backup::stored(session, &inventory.volume, None).await {
+async fn add_backups(session: &Session, inventory: &mut Inventory, limit: Duration) -> Option<Gap> {
+    let stored = tokio::time::timeout(limit, backup::stored(session, &inventory.volume, None));
+    let late = |_| {
+        Err(Error::Failed(format!(
+            "no answer within {} s: see 'starling volume backup ls {}'",
+            limit.as_secs(),
+            inventory.volume
+        )))
+    };
+    let error = match stored.await.unwrap_or_else(late) {
         Ok(backups) => {
             inventory.add_backups(backups);
             return None;

@@ -107,7 +107,7 @@ async fn read(session: &Session, args: &UseArgs) -> Result<Inventory> {
     }
     let (mut inventory, mut gap) = read_copies(session, &args.volume).await?;
     if is_backup && gap.is_none() {
-        gap = add_backups(session, &mut inventory).await;
+        gap = add_backups(session, &mut inventory, std::time::Duration::MAX).await;
         gap.take_if(|_| plan::find(&inventory, &args.copy).is_ok());
     }
     gap.map_or(Ok(inventory), |gap| Err(Error::Failed(gap.text)))

@@ -81,13 +81,14 @@ pub(super) fn about(volume: &str) -> impl FnOnce(Error) -> Error {
 }
 
 /// Restores claimed volumes to the files that they had at one time. With `new`, the files go into new volumes instead.
+/// `force` confirms that their lost host is off.
 ///
 /// # Errors
 /// If one of the volumes cannot be restored.
 pub async fn restore_together(
     session: &mut Session,
     (stack, claims): (&str, &[&VolumeClaim]),
-    (at, flags): (&Past, &TogetherFlags),
+    (at, flags, force): (&Past, &TogetherFlags, bool),
     new: Option<NewVolumes>,
 ) -> Result<()> {
     let (mut parts, chosen) = (Vec::new(), moment::choose(session, claims, at).await?);
@@ -114,7 +115,7 @@ pub async fn restore_together(
     }
     match new {
         Some(new) => beside(session, &parts, flags, &new.label).await,
-        None => in_place(session, (stack, at), &parts, flags).await,
+        None => in_place(session, (stack, at, force), &parts, flags).await,
     }
 }
 
@@ -164,7 +165,7 @@ async fn beside(
 
 async fn in_place(
     session: &mut Session,
-    (stack, at): (&str, &Past),
+    (stack, at, force): (&str, &Past, bool),
     parts: &[Part],
     flags: &TogetherFlags,
 ) -> Result<()> {
@@ -175,18 +176,17 @@ async fn in_place(
             .map(|it| (it.volume().into(), it.backup.id.clone()))
             .collect(),
     };
-    by_swarm::check(session, stack, &request).await?;
+    let is_forced = force && parts.iter().any(|it| !it.is_reachable);
+    let query = Vec::from_iter(is_forced.then_some(("force", "1")));
+    by_swarm::check(session, stack, &query, &request).await?;
     let mut active = BTreeSet::new();
     for part in parts {
-        let (volume, host) = (part.volume(), &part.place.host);
-        if !part.is_reachable {
-            return Err(Error::Failed(format!(
-                "volume {volume} is on {host}, which is not reachable: bring it back, or choose from 'starling volume copies {volume}'"
-            )));
+        let volume = part.volume();
+        if part.is_reachable {
+            let args = UseArgs::of(volume);
+            let tried = reinstate(session, &args, (&part.name, None), &part.place, true).await;
+            tried.map_err(about(volume))?;
         }
-        let args = UseArgs::of(volume);
-        let tried = reinstate(session, &args, (&part.name, None), &part.place, true).await;
-        tried.map_err(about(volume))?;
         let mounting = services::mounting(session, &part.inventory).await?;
         let is_global = |it: &&Service| it.spec.mode.global.is_some();
         if let Some(service) = mounting.iter().find(is_global) {
@@ -209,6 +209,15 @@ async fn in_place(
     session
         .console
         .line("Lost: the writes since then.\nKept: the present data, as old copies.")?;
+    let lost = parts.iter().filter(|it| !it.is_reachable);
+    for host in BTreeSet::from_iter(lost.map(|it| &it.place.host)) {
+        session.console.line(match is_forced {
+            true => {
+                format!("The stack leaves {host}. If that still runs, both hosts accept writes.")
+            }
+            false => format!("The restore waits for {host}, which is not reachable."),
+        })?;
+    }
     if !active.is_empty() {
         (session.console).line(format!("Stopped for the switch: {}.", active.join(", ")))?;
     }
@@ -226,5 +235,5 @@ async fn in_place(
     if !flags.is_confirmed(session)? {
         return Ok(());
     }
-    by_swarm::restore(session, stack, &request).await
+    by_swarm::restore(session, stack, &query, &request).await
 }

@@ -9,6 +9,7 @@ use api_types::service::ServiceSpec;
 use api_types::standby::STANDBY_LABEL;
 use notation::conditions::Condition;
 use notation::mounts::{HOST_LABEL, SHARED_HOST};
+use notation::stack_options::ANY_HOST;
 
 use super::standbys::{needs_claim, stops_for_snapshots};
 use super::volumes::is_single;
@@ -19,8 +20,6 @@ use ties::Tie;
 
 /// The value of [`HOST_LABEL`] for the other services of such a stack.
 const OWN_HOST: &str = "own";
-/// Its value for all services of a stack with `--spread`.
-const ANY_HOST: &str = "any";
 /// Where services mount the volume that only keeps them on one host.
 pub(super) const SAME_HOST: &str = "/.starling-same-host";
 

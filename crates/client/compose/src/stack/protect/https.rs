@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api_types::routing::ROUTE_LABEL;
-use api_types::service::{PortConfig, Service, ServiceSpec};
+use api_types::service::{PortConfig, ServiceSpec};
+use notation::stack_options::{HTTPS_LABEL, TRAEFIK_ROUTES_LABEL};
 
 use super::traefik_routes::{self, is_on_host_network};
 use super::{Decision, Facts, Options, invalid, key_of};
 use crate::stack::{Stack, full_name};
 use crate::{Error, Project, Warning, routes};
 
-/// The label in which a service remembers its names, as `HOST:PORT,HOST:PORT/PATH`.
-const REMEMBERED: &str = "starling.stack.https";
 /// The ports of the routers.
 const ROUTER_PORTS: [u32; 2] = [80, 443];
 /// The port of plain HTTP, which is chosen among several.
@@ -78,7 +77,7 @@ impl Https {
 pub(super) fn complete(
     mut flags: Vec<Https>,
     project: &Project,
-    deployed: &[Service],
+    kept: &crate::Texts,
 ) -> Result<Vec<Https>, Error> {
     if let Some(Https { service, .. }) = flags
         .iter()
@@ -91,9 +90,7 @@ pub(super) fn complete(
     }
     let mut remembered = Vec::new();
     for key in project.services.keys() {
-        let name = full_name(project, key);
-        let labels = deployed.iter().filter(|it| it.spec.name == name);
-        let texts = labels.filter_map(|it| it.spec.labels.get(REMEMBERED));
+        let texts = kept.get(&full_name(project, key)).into_iter();
         let names = texts.flat_map(|it| it.split(','));
         remembered.extend(names.filter_map(|it| Https::parse(&format!("{key}={it}")).ok()));
     }
@@ -161,7 +158,7 @@ pub fn route(
         // Something on its host may use a port that a service has had beside its names.
         let deployed = facts.deployed.iter().map(|it| &it.spec);
         let named =
-            deployed.filter(|it| it.name == spec.name && it.labels.contains_key(REMEMBERED));
+            deployed.filter(|it| it.name == spec.name && it.labels.contains_key(HTTPS_LABEL));
         let kept = Vec::from_iter(named.flat_map(published).map(|it| it.target_port));
         let ports = &mut spec.endpoint_spec.get_or_insert_default().ports;
         let is_replaced = |it: &mut PortConfig| match is_of_routers(it) {
@@ -205,10 +202,10 @@ pub fn route(
             }
         }
         if !own.is_empty() {
-            spec.labels.insert(REMEMBERED.into(), remembered.join(","));
+            spec.labels.insert(HTTPS_LABEL.into(), remembered.join(","));
         }
         if let Some(value) = options.traefik_routes {
-            (spec.labels).insert(traefik_routes::REMEMBERED.into(), value.to_string());
+            (spec.labels).insert(TRAEFIK_ROUTES_LABEL.into(), value.to_string());
         }
     }
     let all = || stack.services.iter().flat_map(published);
@@ -229,7 +226,7 @@ fn published(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
 
 /// The public ports of a service that lead to a port which `--https` serves.
 pub(super) fn plain_ports(spec: &ServiceSpec) -> Vec<u32> {
-    let names = spec.labels.get(REMEMBERED).into_iter();
+    let names = spec.labels.get(HTTPS_LABEL).into_iter();
     let names = names.flat_map(|it| it.split(','));
     let routed =
         Vec::from_iter(names.filter_map(|it| Https::parse(&format!("service={it}")).ok()?.port));

@@ -33,13 +33,13 @@ pub use git::Repository;
 pub use https::{Https, route};
 pub use losses::{Loss, Running, keep_secrets, load};
 pub use names::{anonymous_volume, directory_volume};
-pub use options::{Mode, Options, PROTECTED, spellings};
+pub use options::{Mode, Options, PROTECTED, remembered, spellings};
 pub use record::completed;
 pub use risks::ask;
 pub use standbys::has_data;
 pub(super) use standbys::needs_claim;
 pub use stores::converts_dump;
-pub use traefik_routes::{replace_traefik_networks, traefik_routes};
+pub use traefik_routes::replace_traefik_networks;
 pub use volumes::{ensure_none_is_dropped, ensure_none_is_left};
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,20 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::service::Service;
 pub use notation::mounts::PROTECTED_LABEL as PROTECTED;
 
+use notation::stack_options::{
+    ABSOLUTE_VOLUMES_LABEL, BACKUP_EVERY_LABEL, OMIT_LABEL, StackOptions, UPLOAD_LABEL,
+};
+
 use super::files::inside;
 use super::places::Places;
 use super::{Https, invalid};
 use crate::stack::{Stack, full_name};
 use crate::{Error, Project};
-
-/// The label with the paths of `--upload`, as a JSON list.
-const UPLOAD: &str = "starling.stack.upload";
-/// The same for `--omit`.
-const OMIT: &str = "starling.stack.omit";
-/// The label with the value of `--backup-every`.
-const BACKUP_EVERY: &str = "starling.stack.backup-every";
-/// The label of a stack with `--absolute-volumes`.
-const ABSOLUTE_VOLUMES: &str = "starling.stack.absolute-volumes";
 
 /// Which standbys a protected stack gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +79,8 @@ pub struct Options {
     pub keep: BTreeSet<String>,
     /// `--accept`: the names of losses.
     pub accept: BTreeSet<String>,
+    /// The options of a stack that was removed, and whose volumes have stayed.
+    pub removed: Option<StackOptions>,
 }
 
 /// The names that a flag may mean: `.env` is `./.env`, and `./data/` is `./data`.
@@ -95,23 +92,19 @@ pub fn spellings<'a>(names: impl IntoIterator<Item = &'a String>) -> BTreeSet<St
     all.collect()
 }
 
-/// The value of a label in which the `deployed` services remember an option.
-pub(super) fn remembered<'a>(
-    project: &Project,
-    deployed: &'a [Service],
-    label: &str,
-) -> Option<&'a String> {
+/// The options that the `deployed` services remember.
+pub fn remembered(project: &Project, deployed: &[Service]) -> StackOptions {
     let names = BTreeSet::from_iter(project.services.keys().map(|it| full_name(project, it)));
     let mut services = Vec::from_iter(deployed.iter().filter(|it| names.contains(&it.spec.name)));
     // A service that has left the files keeps the labels of an earlier deploy.
     if services.is_empty() {
         services.extend(deployed);
     }
-    services.iter().find_map(|it| it.spec.labels.get(label))
+    StackOptions::of(services.iter().map(|it| (&it.spec.name, &it.spec.labels)))
 }
 
 impl Options {
-    /// Adds what the deployed services remember, and gives the paths one spelling.
+    /// Adds what the stack remembers, and gives the paths one spelling.
     ///
     /// # Errors
     /// Fails if a flag names nothing in the files, or needs `--protect`.
@@ -121,9 +114,10 @@ impl Options {
         stack: &Stack,
         deployed: &[Service],
     ) -> Result<Options, Error> {
-        let label = |key| remembered(project, deployed, key);
-        let remembered = label(PROTECTED).map(|text| Mode::parse(text).unwrap_or(Mode::Auto));
-        self.mode = self.mode.or(remembered).filter(|it| *it != Mode::Off);
+        let removed = self.removed.take().filter(|_| deployed.is_empty());
+        let kept = removed.unwrap_or_else(|| remembered(project, deployed));
+        let mode = (kept.protect.as_ref()).map(|text| Mode::parse(text).unwrap_or(Mode::Auto));
+        self.mode = self.mode.or(mode).filter(|it| *it != Mode::Off);
         if self.mode.is_none() && !(self.upload.is_empty() && self.empty.is_empty()) {
             return invalid("--upload and --empty need --protect".into());
         }
@@ -139,9 +133,10 @@ impl Options {
         if self.mode.is_none() && self.absolute_volumes.is_some() {
             return invalid("--absolute-volumes needs --protect".into());
         }
-        self.absolute_volumes = (self.absolute_volumes).or(label(ABSOLUTE_VOLUMES).map(|_| true));
-        self.traefik_routes = super::traefik_routes(self.traefik_routes, project, deployed);
-        let every = self.backup_every.as_ref().or(label(BACKUP_EVERY));
+        self.absolute_volumes = (self.absolute_volumes).or(kept.absolute_volumes.then_some(true));
+        self.spread = self.spread.or(kept.spread.then_some(true));
+        self.traefik_routes = self.traefik_routes.or(kept.traefik_routes);
+        let every = self.backup_every.as_ref().or(kept.backup_every.as_ref());
         self.backup_every = every
             .and_then(|it| super::backup_interval(it).ok())
             .filter(|it| it != super::backups::AUTO);
@@ -174,16 +169,23 @@ impl Options {
                 return invalid(format!("{path} has both --upload and {flag}: choose one"));
             }
         }
-        let remembered = |key| {
-            let paths = label(key).and_then(|text| serde_json::from_str::<Vec<String>>(text).ok());
-            paths.into_iter().flatten()
-        };
         let is_ended = |path: &String| self.empty.contains(path) || self.omit.contains(path);
-        let uploaded = Vec::from_iter(remembered(UPLOAD).filter(|path| !is_ended(path)));
+        let uploaded = Vec::from_iter(kept.upload.into_iter().filter(|path| !is_ended(path)));
         self.upload.extend(uploaded);
-        (self.omit).extend(remembered(OMIT).filter(|path| !self.included.contains(path)));
+        (self.omit).extend(
+            kept.omit
+                .into_iter()
+                .filter(|path| !self.included.contains(path)),
+        );
         (self.keep, self.accept) = (spellings(&self.keep), spellings(&self.accept));
-        self.https = super::https::complete(self.https, project, deployed)?;
+        // A service that runs has its conditions in a label.
+        for key in project.services.keys().filter(|_| deployed.is_empty()) {
+            let all = kept.accepted.get(&full_name(project, key)).into_iter();
+            let conditions = all.flat_map(|it| it.split(','));
+            self.accept
+                .extend(conditions.map(|it| format!("{key}:{it}")));
+        }
+        self.https = super::https::complete(self.https, project, &kept.https)?;
         Ok(self)
     }
 
@@ -194,12 +196,13 @@ impl Options {
             (spec.labels).extend(
                 self.backup_every
                     .clone()
-                    .map(|it| (BACKUP_EVERY.into(), it)),
+                    .map(|it| (BACKUP_EVERY_LABEL.into(), it)),
             );
             if self.absolute_volumes == Some(true) {
-                spec.labels.insert(ABSOLUTE_VOLUMES.into(), "true".into());
+                spec.labels
+                    .insert(ABSOLUTE_VOLUMES_LABEL.into(), "true".into());
             }
-            for (key, paths) in [(UPLOAD, &self.upload), (OMIT, &self.omit)] {
+            for (key, paths) in [(UPLOAD_LABEL, &self.upload), (OMIT_LABEL, &self.omit)] {
                 if !paths.is_empty() {
                     let paths = serde_json::json!(paths).to_string();
                     spec.labels.insert(key.into(), paths);

@@ -4,27 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::network::Network;
 use api_types::routing::{ROUTE_LABEL, route_name};
-use api_types::service::{Service, ServiceSpec};
+use api_types::service::ServiceSpec;
 use notation::text::{hex, printable};
 use sha2::{Digest, Sha256};
 use traefik::Translation;
 
-use super::options::remembered;
 use super::{Decision, Facts, is_job, key_of};
 use crate::stack::{NAMESPACE, Stack, is_predefined};
 use crate::{Project, Texts, Warning, routes};
 
-/// The label in which the services remember the option, as `true` or `false`.
-pub(super) const REMEMBERED: &str = "starling.stack.traefik-routes";
 /// The beginning of the names of the routes that the option adds.
 const NAME: &str = "traefik-";
 /// The bytes of the digest in the name of a secret for `basicAuth`, which leave room for the middleware's name.
 const SUFFIX_BYTES: usize = 6;
-
-/// The value of `--traefik-routes`, or else the one that the stack remembers.
-pub fn traefik_routes(flag: Option<bool>, project: &Project, deployed: &[Service]) -> Option<bool> {
-    flag.or(remembered(project, deployed, REMEMBERED).map(|it| it == "true"))
-}
 
 /// The labels of a service's containers, with its own.
 pub(super) fn labels(service: &crate::Service) -> Texts {

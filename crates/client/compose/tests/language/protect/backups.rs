@@ -41,3 +41,18 @@ fn minutes_are_the_default_and_a_chosen_interval_is_remembered() {
     swarm.deploy(own, "--backup-every=5m").unwrap();
     assert_eq!(swarm.label("db", "backup"), "every=6h");
 }
+
+#[test]
+fn a_deploy_after_the_removal_of_a_stack_has_its_options() {
+    let mut swarm = Swarm::with(&[]);
+    let file = "db: {image: a, volumes: ['named:/data', 'mislabelled:/srv'], ports: ['80:80']}";
+    let flags = "--protect=rounds --spread --backup-every=15m --https=db=shop.example.com --accept=db:host-directory";
+    swarm.deploy(file, flags).unwrap();
+    let before = swarm.spec("db").clone();
+    swarm.remove();
+    swarm.deploy(file, "").unwrap();
+    assert_eq!(*swarm.spec("db"), before);
+    swarm.remove();
+    swarm.deploy(file, "--protect=false").unwrap();
+    assert_eq!(swarm.label("db", "stack.protect"), "");
+}

@@ -114,6 +114,8 @@ pub(super) struct Swarm {
     secrets: Texts,
     /// The client's variables.
     pub(super) environment: Texts,
+    /// The options that the swarm has kept at `stack rm`.
+    removed: Option<notation::stack_options::StackOptions>,
 }
 
 impl Swarm {
@@ -131,6 +133,7 @@ impl Swarm {
             losses: Vec::new(),
             changes: Vec::new(),
             secrets: Texts::new(),
+            removed: None,
             environment: [("HOME".into(), "/ann".into())].into(),
         };
         swarm.check_out(files);
@@ -235,7 +238,8 @@ impl Swarm {
             "{{services: {{{services}}}, volumes: {volumes}, secrets: {secrets}{networks}}}"
         );
         self.disk.files.insert(absolute("compose.yaml"), file);
-        let (files, given) = (self.disk.files.clone(), options(flags));
+        let (files, mut given) = (self.disk.files.clone(), options(flags));
+        given.removed.clone_from(&self.removed);
         let kept = protect::spellings(&given.keep);
         let record = self.facts.swarm.record.clone().unwrap_or_default();
         let named = flags.split(' ').filter_map(|it| it.strip_prefix("-c="));
@@ -266,7 +270,9 @@ impl Swarm {
             &[],
             &protect::keep_secrets(&mut project, &self.facts.deployed, &kept, &files),
         )?;
-        if protect::traefik_routes(given.traefik_routes, &project, &self.facts.deployed)
+        if given
+            .traefik_routes
+            .or(protect::remembered(&project, &self.facts.deployed).traefik_routes)
             == Some(true)
         {
             warnings.extend(protect::replace_traefik_networks(
@@ -362,6 +368,14 @@ impl Swarm {
         let cures = lines.filter_map(|it| it.rsplit('`').nth(1));
         let cures = Vec::from_iter(cures.map(|it| it.replace(" .", "=."))).join(" ");
         self.deploy(services, &format!("{flags} {cures}")).unwrap();
+    }
+
+    /// `stack rm`, after which a volume keeps its claim.
+    pub(super) fn remove(&mut self) {
+        let services = std::mem::take(&mut self.facts.deployed);
+        let labels = services.iter().map(|it| (&it.spec.name, &it.spec.labels));
+        self.removed = Some(notation::stack_options::StackOptions::of(labels));
+        self.facts.swarm.record = None;
     }
 
     /// Leaves the stack as a release without the label `starling.KEY` has deployed it.

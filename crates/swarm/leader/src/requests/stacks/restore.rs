@@ -5,7 +5,7 @@ use crate::requests::services::with_host_name;
 use crate::requests::{Rejected, RequestContext, in_sequence, invalid, precondition};
 use model::service::RevisionCause;
 use model::stack::{MAX_RESTORED_VOLUMES, RestorePhase, Stack, StackRestore, StackStep};
-use model::{Change, Mode, Service, ServiceSpec};
+use model::{Change, Feature, Mode, NodeState, Service, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{MAX_EMPTY_SLOTS, Store};
@@ -119,6 +119,36 @@ fn ensure_undo_fits(view: &Store, undo: &StackRestore) -> Result<(), Rejected> {
     Ok(())
 }
 
+/// Refuses a restore from backups while one of its volumes is on a lost host, unless the user has confirmed that this is
+/// off, and all volumes that run together leave it. The confirmation covers no other host.
+fn settle_lost_hosts(view: &Store, name: &str, restore: &mut StackRestore) -> Result<(), Rejected> {
+    let mut lost = Vec::new();
+    for volume in &mut restore.volumes {
+        let claim = view.claim(&volume.name).filter(|claim| {
+            (view.node(&claim.node)).is_none_or(|it| it.status.state == NodeState::Down)
+        });
+        if let Some(claim) = claim.filter(|_| !volume.is_forced) {
+            return precondition(format!(
+                "volume {} is on {}, which is lost and may still be writing: bring it back, or make sure that it is off, and add --force to restore stack {name} on another host",
+                claim.volume, claim.host
+            ));
+        }
+        volume.is_forced = claim.is_some();
+        lost.extend(claim.map(AsRef::as_ref));
+    }
+    let restored = BTreeSet::from_iter(restore.volumes.iter().map(|it| &it.name));
+    let tied = scheduler::tied_volumes(view, &lost);
+    let mut others =
+        (tied.iter().filter(|it| !restored.contains(it))).filter_map(|it| view.claim(it));
+    match others.find(|it| lost.iter().any(|own| own.node == it.node)) {
+        Some(claim) => precondition(format!(
+            "volume {0} would stay on {1}, and the stack could not run without it: restore it too, or give it up with 'starling volume release {0}'",
+            claim.volume, claim.host
+        )),
+        None => Ok(()),
+    }
+}
+
 pub(super) fn write(
     context: &RequestContext<'_>,
     stack: &Stack,
@@ -159,10 +189,15 @@ pub(super) fn write(
         if let Some(other) = view.stacks().find(shares) {
             return precondition(in_progress(&other.name));
         }
-        if next.at.is_none() {
-            ensure_undo_fits(view, &next)?;
+        match next.at {
+            Some(_) => settle_lost_hosts(view, name, &mut next)?,
+            None => ensure_undo_fits(view, &next)?,
         }
     }
+    // A restore that ends without a switch must not displace the one that can be undone.
+    let last = (stack.restore.as_ref())
+        .filter(|_| view.has(Feature::EarlierRestores) && !next.has_begun_to_switch());
+    next.earlier = Vec::from_iter(last.into_iter().flat_map(|it| it.replaced()).cloned());
     next.stopped = open.map(|it| it.stopped.clone()).unwrap_or_default();
     next.since =
         (open.filter(|it| !is_new && it.phase == next.phase)).map_or(context.now, |it| it.since);

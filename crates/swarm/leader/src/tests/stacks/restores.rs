@@ -102,3 +102,79 @@ fn an_open_restore_outlives_the_services_of_its_stack() {
     assert!(shop(&h).open_restore().is_some());
     h.execute(step(&h, 1, 2, RestorePhase::Succeeded)).unwrap();
 }
+
+/// The first or the next step of a restore of these volumes from backups.
+fn of_backups(
+    h: &Harness,
+    number: u64,
+    phase: RestorePhase,
+    volumes: Vec<RestoredVolume>,
+) -> Write {
+    let restore = StackRestore {
+        number,
+        step: shop(h).restore.as_ref().map_or(0, |it| it.step) + 1,
+        at: Some(h.now),
+        phase,
+        volumes,
+        ..StackRestore::default()
+    };
+    request(h, StackAction::Restore(Box::new(restore)))
+}
+
+fn volume(name: &str) -> RestoredVolume {
+    RestoredVolume::new(name.into(), "id".into(), "copy".into(), &"a".into())
+}
+
+#[test]
+fn the_last_switch_can_be_undone_after_a_failed_restore_and_after_the_removal_of_the_stack() {
+    let mut h = shop_with_volume();
+    let switched = RestoredVolume {
+        replaces: "former".into(),
+        ..volume("data")
+    };
+    h.execute(of_backups(&h, 1, RestorePhase::Succeeded, vec![switched]))
+        .unwrap();
+    for number in [2, 3] {
+        for phase in [RestorePhase::Copying, RestorePhase::Failed] {
+            h.execute(of_backups(&h, number, phase, vec![volume("data")]))
+                .unwrap();
+        }
+    }
+    super::removal::remove_all(&mut h);
+    let undo = shop(&h).restore.as_ref().unwrap().undo();
+    assert_eq!(
+        (undo.number, undo.volumes[0].source.as_str()),
+        (4, "former")
+    );
+}
+
+#[test]
+fn a_lost_host_is_left_only_by_force_and_with_all_volumes() {
+    let mut h = shop_with_volume();
+    let mut both = mounting(mounting(app("db", "v1"), "data"), "wal");
+    Arc::make_mut(&mut both.task).container.mounts[1].target = "/wal".into();
+    deploy(&mut h, &[both], &[]);
+    let write = |h: &Harness, names: &[&str], is_forced| {
+        let volumes = names.iter().map(|it| RestoredVolume {
+            is_forced,
+            ..volume(it)
+        });
+        of_backups(h, 1, RestorePhase::Copying, volumes.collect())
+    };
+    let is_forced = |h: &Harness| shop(h).open_restore().unwrap().volumes[0].is_forced;
+    h.execute(write(&h, &["data"], true)).unwrap();
+    assert!(!is_forced(&h), "nobody has confirmed a later loss");
+    h.execute(of_backups(&h, 1, RestorePhase::Failed, Vec::new()))
+        .unwrap();
+
+    h.agents.get_mut("a").unwrap().silent = true;
+    h.advance(LONG);
+    let (unforced, partial) = (
+        write(&h, &["data", "wal"], false),
+        write(&h, &["data"], true),
+    );
+    refused(&mut h, unforced, "add --force");
+    refused(&mut h, partial, "volume wal would stay on host-a");
+    h.execute(write(&h, &["data", "wal"], true)).unwrap();
+    assert!(is_forced(&h));
+}

@@ -8,26 +8,31 @@ use model::one_off::ONE_OFF_LABEL;
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::CLAIM_LABEL;
 use model::volume::storage::SHARED_MOUNTS_LABEL;
+use notation::conditions::Risk;
 use notation::mounts::PROTECTED_LABEL;
 use notation::writers::WRITES_WITH_LABEL;
 
 const SECOND: &str = "would be a second writer of the protected volume shop_data";
 
-fn with(mut spec: ServiceSpec, key: &str, value: &str) -> ServiceSpec {
+pub(super) fn with(mut spec: ServiceSpec, key: &str, value: &str) -> ServiceSpec {
     spec.labels.insert(key.into(), value.into());
     spec
 }
 
-fn scaled(spec: ServiceSpec, replicas: u64) -> ServiceSpec {
+pub(super) fn scaled(spec: ServiceSpec, replicas: u64) -> ServiceSpec {
     let replicas = Some(replicas);
     let mode = Mode::Replicated { replicas };
     ServiceSpec { mode, ..spec }
 }
 
 /// A service of the protected stack `shop`.
-fn db(name: &str, image: &str) -> ServiceSpec {
-    let spec = mounting(app(name, image), "shop_data");
-    with(spec, PROTECTED_LABEL, "true")
+fn member(name: &str, image: &str) -> ServiceSpec {
+    with(app(name, image), PROTECTED_LABEL, "true")
+}
+
+/// One with a volume.
+pub(super) fn db(name: &str, image: &str) -> ServiceSpec {
+    mounting(member(name, image), "shop_data")
 }
 
 /// A service without a stack.
@@ -39,11 +44,11 @@ fn copy() -> ServiceSpec {
     with(lone("copy_db", "shop_data"), STACK_LABEL, "copy")
 }
 
-fn creation(spec: ServiceSpec) -> Write {
+pub(super) fn creation(spec: ServiceSpec) -> Write {
     Write::CreateService(Arc::new(spec))
 }
 
-fn dry_run(h: &Harness, write: Write) -> Result<(), String> {
+pub(super) fn dry_run(h: &Harness, write: Write) -> Result<(), String> {
     let plan = crate::plan(h.store.clone(), h.now, &Limits::default(), write);
     plan.map(drop).map_err(|it| it.to_string())
 }
@@ -78,7 +83,7 @@ fn await_node(h: &mut Harness, name: &str) {
     }
 }
 
-fn swarm_with(specs: &[ServiceSpec]) -> Harness {
+pub(super) fn swarm_with(specs: &[ServiceSpec]) -> Harness {
     let mut h = crate::tests::routing::newest(&["a"]);
     h.set_volume_claims(true).unwrap();
     deploy(&mut h, specs, &[]);
@@ -310,7 +315,7 @@ fn a_service_that_is_split_off_starts_after_the_former_writer_has_stopped() {
         let old = h.running(&id(&h, "app")).pop_first().unwrap();
         let rest = ServiceSpec {
             depends_on,
-            ..app("app", "web")
+            ..member("app", "web")
         };
         h.execute(deployment(&h, &[saved("db", "postgres"), rest], &[], None))
             .unwrap();
@@ -347,7 +352,7 @@ fn only_writer(h: &mut Harness) -> String {
 fn a_volume_passes_between_running_services_and_back_with_one_writer() {
     let other = |name, image| {
         with(
-            mounting(app(name, image), "shop_other"),
+            mounting(member(name, image), "shop_other"),
             BACKUP_LABEL,
             "every=1h",
         )
@@ -355,11 +360,11 @@ fn a_volume_passes_between_running_services_and_back_with_one_writer() {
     for (before, after) in [
         (
             vec![saved("app", "all")],
-            [app("app", "web"), saved("db", "pg")],
+            [member("app", "web"), saved("db", "pg")],
         ),
         (
             vec![saved("app", "all"), app("db", "pg")],
-            [app("app", "web"), saved("db", "pg")],
+            [member("app", "web"), saved("db", "pg")],
         ),
         (
             vec![saved("app", "all"), other("db", "pg")],
@@ -369,7 +374,8 @@ fn a_volume_passes_between_running_services_and_back_with_one_writer() {
         let mut h = swarm_with(&before);
         h.send(deployment(&h, &after, &[], None));
         assert_eq!(only_writer(&mut h), "shop_db");
-        h.send(request(&h, StackAction::Rollback(1)));
+        let rollback = request(&h, StackAction::Rollback(1));
+        h.send_accepting(&[Risk::OtherVolumes], rollback);
         assert_eq!(only_writer(&mut h), "shop_app");
     }
 }
@@ -379,9 +385,9 @@ fn a_service_that_is_rolled_back_alone_does_not_join_the_volumes_new_writer() {
     let rolling_back = |image| ServiceSpec {
         update: Some(model::service::UpdateConfig {
             failure_action: model::service::FailureAction::Rollback,
-            ..app("app", image).update_config()
+            ..member("app", image).update_config()
         }),
-        ..app("app", image)
+        ..member("app", image)
     };
     // With a missing image, the former writer never stops.
     for (image, writer, waiting) in [("bad", "shop_app", "db"), ("web", "shop_db", "app")] {
@@ -454,12 +460,12 @@ fn a_split_is_undone_and_repeated_beside_a_shared_volume_and_with_start_first() 
     };
     let whole = [saved("app", "all")];
     for split in [
-        [app("app", "web"), saved("db", "pg")].map(with_sockets),
-        [app("app", "web"), starting_first],
+        [member("app", "web"), saved("db", "pg")].map(with_sockets),
+        [member("app", "web"), starting_first],
     ] {
         let mut h = swarm_with(&whole);
         for is_rollback in [true, false] {
-            h.send(deployment(&h, &split, &[], None));
+            h.send_accepting(&[Risk::Unprotected], deployment(&h, &split, &[], None));
             becomes(&mut h, "shop_db");
             h.send(match is_rollback {
                 true => request(&h, StackAction::Rollback(1)),
@@ -474,7 +480,7 @@ fn a_split_is_undone_and_repeated_beside_a_shared_volume_and_with_start_first() 
 #[test]
 fn a_service_that_is_added_after_a_rollback_does_not_wait() {
     let mut h = swarm_with(&[saved("app", "all")]);
-    deploy(&mut h, &[app("app", "web"), saved("db", "pg")], &[]);
+    deploy(&mut h, &[member("app", "web"), saved("db", "pg")], &[]);
     roll_back(&mut h, 1);
     h.advance(LONG);
     let tool = h.create(saved("tool", "shell"));
@@ -485,7 +491,7 @@ fn a_service_that_is_added_after_a_rollback_does_not_wait() {
 #[test]
 fn services_that_have_shared_a_volume_do_not_wait_for_each_other() {
     let mut h = swarm_with(&[saved("app", "all"), saved("db", "pg")]);
-    deploy(&mut h, &[app("app", "web"), saved("db", "pg2")], &[]);
+    deploy(&mut h, &[member("app", "web"), saved("db", "pg2")], &[]);
     let service = h.store.service_by_name("shop_app").unwrap();
     let (id, version) = (service.id.clone(), service.meta.version);
     h.execute(Write::RollbackService {

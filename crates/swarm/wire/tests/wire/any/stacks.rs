@@ -78,15 +78,56 @@ pub fn stack() -> BoxedStrategy<Arc<Stack>> {
                 source: it.8,
             })
         });
-    (text(), meta(), vec(revision, 0..3), of(restore()))
-        .prop_map(|(name, meta, revisions, restore)| {
+    (
+        text(),
+        meta(),
+        vec(revision, 0..3),
+        of(restore()),
+        of(removed()),
+    )
+        .prop_map(|(name, meta, revisions, restore, removed)| {
             Arc::new(Stack {
                 name,
                 meta,
                 revisions,
                 restore,
+                removed,
             })
         })
+        .boxed()
+}
+
+fn removed() -> BoxedStrategy<Box<model::stack::RemovedStack>> {
+    let by_service = || proptest::collection::btree_map(text(), text(), 0..2);
+    let flags = any::<([bool; 2], Option<bool>)>();
+    let parts = (
+        [of(text()), of(text())],
+        flags,
+        [texts(), texts(), texts()],
+        [by_service(), by_service()],
+    );
+    parts
+        .prop_map(
+            |(
+                [protect, backup_every],
+                ([spread, absolute_volumes], traefik_routes),
+                [upload, omit, volumes],
+                [https, accepted],
+            )| {
+                let options = model::stack::StackOptions {
+                    protect,
+                    spread,
+                    backup_every,
+                    absolute_volumes,
+                    traefik_routes,
+                    upload,
+                    omit,
+                    https,
+                    accepted,
+                };
+                Box::new(model::stack::RemovedStack { options, volumes })
+            },
+        )
         .boxed()
 }
 
@@ -96,14 +137,14 @@ fn restore() -> BoxedStrategy<Box<model::stack::StackRestore>> {
         [text(), text(), text(), text()],
         id(),
         id(),
-        any::<([u64; 2], [bool; 2], [i64; 2])>(),
+        any::<([u64; 2], [bool; 3], [i64; 2])>(),
     )
         .prop_map(
             |(
                 [name, source, copy, replaces],
                 from,
                 to,
-                ([bytes, total], [is_copied, is_switched], times),
+                ([bytes, total], [is_copied, is_switched, is_forced], times),
             )| model::stack::RestoredVolume {
                 name,
                 source,
@@ -115,6 +156,7 @@ fn restore() -> BoxedStrategy<Box<model::stack::StackRestore>> {
                 is_copied,
                 replaces,
                 is_switched,
+                is_forced,
                 source_until: model::Timestamp(times[0]),
                 replaced_at: model::Timestamp(times[1]),
             },
@@ -144,6 +186,11 @@ fn restore() -> BoxedStrategy<Box<model::stack::StackRestore>> {
                     since,
                     obstacle,
                     is_cancelled,
+                    earlier: volumes
+                        .iter()
+                        .skip(usize::from(is_cancelled))
+                        .cloned()
+                        .collect(),
                     volumes,
                     stopped,
                     began_mixed,

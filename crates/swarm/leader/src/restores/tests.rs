@@ -165,3 +165,41 @@ fn a_cancelled_restore_goes_back_if_it_may_have_switched() {
     let late = cancelled(RestorePhase::Switching);
     assert!(late.is_open() && late.at.is_none() && late.volumes[0].source == "old");
 }
+
+#[test]
+fn a_forced_restore_leaves_its_lost_node_without_waiting_for_its_tasks() {
+    let nodes = [("a", NodeState::Down), ("b", NodeState::Ready)];
+    let facts = facts(nodes.map(|(id, it)| node(id, it, &[])).into(), "old");
+    let mut open = restore(RestorePhase::Copying);
+    open.volumes[0].is_forced = true;
+    assert_eq!(next(&mut open, &facts), Step::Relocate(vec!["b".into()]));
+    open.volumes[0].to = "b".into();
+    for phase in [RestorePhase::Stopping, RestorePhase::Switching] {
+        assert_eq!((next(&mut open, &facts), open.phase), (Step::Record, phase));
+    }
+    let step = next(&mut open, &facts);
+    assert!(
+        matches!(&step, Step::Switch { node, .. } if node.as_str() == "b"),
+        "{step:?}"
+    );
+}
+
+#[test]
+fn an_undo_takes_the_copy_of_a_standby_only_if_the_data_itself_is_gone() {
+    let source = |own: Option<NodeState>| {
+        let mut nodes = vec![node("b", NodeState::Ready, &[("copy", "old.standby")])];
+        nodes.extend(own.map(|state| node("a", state, &[("former", "old")])));
+        let undo = super::undo(
+            &restore(RestorePhase::Switching),
+            &facts(nodes, "new").found,
+        );
+        undo.map(|it| it.volumes[0].source.clone())
+    };
+    assert_eq!(source(Some(NodeState::Ready)), Ok("old".into()));
+    assert!(
+        source(Some(NodeState::Down))
+            .unwrap_err()
+            .contains("is not ready")
+    );
+    assert_eq!(source(None), Ok("old.standby".into()));
+}

@@ -1,6 +1,5 @@
-//! Chooses the next step of a restore from the swarm's state.
+//! Chooses the next step of a [restore](StackRestore) from the swarm's state. The caller carries it out.
 
-use crate::routes::copies;
 use model::control::Found;
 use model::stack::{RestorePhase, RestoredVolume, StackRestore};
 use model::volume::copies::VolumeCopy;
@@ -16,40 +15,76 @@ const BACKUP_WAIT: Duration = Duration::from_secs(10);
 /// The most nodes that are tried for that. Each takes a request for each volume.
 const MAX_CANDIDATES: usize = 50;
 
-pub(super) struct Facts {
+/// What a step is chosen from.
+pub struct Facts {
     /// The claims and nodes, and until the switch, the tasks on the volumes' nodes.
-    pub(super) found: Found,
-    pub(super) now: Timestamp,
+    pub found: Found,
+    /// The leader's time.
+    pub now: Timestamp,
 }
 
+/// What a restore does next.
 #[derive(Debug, PartialEq)]
-pub(super) enum Step {
+pub enum Step {
     /// The restore has changed, and only has to be written.
     Record,
+    /// Its tasks are ending.
     AwaitTasks,
     /// This is its obstacle.
     Wait(String),
     /// Copies the backup of the volume at this position.
     Copy(usize),
-    /// Makes `copy` on `node` the volume. If it has that name already, only the claim is missing.
+    /// Makes a copy the volume.
     Switch {
+        /// The position of the volume.
         at: usize,
+        /// The node that has the copy.
         node: NodeId,
+        /// Its name. If that is the volume's already, only the claim is missing.
         copy: String,
     },
     /// One of these nodes is to get the volumes of a lost one.
     Relocate(Vec<NodeId>),
 }
 
+fn copies(found: &Found) -> impl Iterator<Item = (&Node, &VolumeCopy)> {
+    let nodes = found.nodes.iter().map(|it| &*it.node);
+    nodes.flat_map(|node| node.copies.list.iter().map(move |it| (node, it)))
+}
+
 /// The copy of a volume that has this mark.
-pub(crate) fn old_copy<'a>(
-    found: &'a Found,
-    volume: &str,
-    mark: &str,
-) -> Option<(&'a Node, &'a VolumeCopy)> {
-    let all = found.nodes.iter().map(|it| &*it.node);
-    let mut all = all.flat_map(|node| node.copies.list.iter().map(move |it| (node, it)));
-    all.find(|(_, it)| it.volume == volume && it.mark == mark)
+fn old_copy<'a>(found: &'a Found, volume: &str, mark: &str) -> Option<(&'a Node, &'a VolumeCopy)> {
+    copies(found).find(|(_, it)| it.volume == volume && it.mark == mark)
+}
+
+/// The undo of a restore that has ended. If the replaced data itself is out of reach, it takes the copy of a former standby.
+///
+/// # Errors
+/// If there is nothing to undo, or no node that is ready has the data.
+pub fn undo(last: &StackRestore, found: &Found) -> Result<StackRestore, String> {
+    let mut undo = last.undo();
+    if undo.volumes.is_empty() {
+        return Err("the last restore has changed no volume, so there is nothing to undo: 'starling volume copies' lists the data that earlier ones have replaced".into());
+    }
+    let is_ready = |(node, _): &(&Node, &VolumeCopy)| node.status.state == NodeState::Ready;
+    for RestoredVolume { name, source, .. } in &mut undo.volumes {
+        let own = old_copy(found, name, source);
+        let mut of_standbys =
+            copies(found).filter(|(_, it)| it.volume == *name && it.source() == Some(source));
+        // A standby may lack the last writes, so a host that may come back is waited for.
+        let why = match own.or_else(|| of_standbys.find(is_ready)) {
+            Some(copy) if is_ready(&copy) => {
+                source.clone_from(&copy.1.mark);
+                continue;
+            }
+            Some((node, _)) => format!("is on {}, which is not ready", node.hostname()),
+            None => "is on no node that is ready".into(),
+        };
+        return Err(format!(
+            "the former data of volume {name} {why}: see 'starling volume copies {name}', or restore a time before the last restore"
+        ));
+    }
+    Ok(undo)
 }
 
 impl Facts {
@@ -61,7 +96,14 @@ impl Facts {
             .find(|it| it.id == *id)
     }
 
-    pub(super) fn is_down(&self, id: &NodeId) -> bool {
+    /// The claim of a volume.
+    pub fn claim(&self, volume: &str) -> Option<&Claim> {
+        let at = (self.found.claims).binary_search_by(|it| it.volume.as_str().cmp(volume));
+        Some(&self.found.claims[at.ok()?])
+    }
+
+    /// Whether the node is down or removed.
+    pub fn is_down(&self, id: &NodeId) -> bool {
         self.node(id)
             .is_none_or(|it| it.status.state == NodeState::Down)
     }
@@ -130,6 +172,7 @@ fn follow(volume: &mut RestoredVolume, claim: &Claim, is_undo: bool) -> bool {
     let has_moved = !is_undo && claim.node != volume.from && claim.node != volume.to;
     if has_moved {
         (volume.from, volume.to) = (claim.node.clone(), claim.node.clone());
+        volume.is_forced = false;
     }
     if has_moved && !volume.is_switched {
         volume.is_copied = false;
@@ -195,13 +238,13 @@ fn switch(
 }
 
 /// Chooses the next step, and makes the changes that need none.
-pub(super) fn next(restore: &mut StackRestore, facts: &Facts) -> Step {
+pub fn next(restore: &mut StackRestore, facts: &Facts) -> Step {
     if restore.is_cancelled {
         return cancel(restore);
     }
     let (is_undo, mut claims) = (restore.at.is_none(), Vec::new());
     for volume in &restore.volumes {
-        let Some(claim) = copies::claim_of(&facts.found, &volume.name) else {
+        let Some(claim) = facts.claim(&volume.name) else {
             let why = format!("volume {} has no claim any more", volume.name);
             return if restore.may_be_mixed() {
                 Step::Wait(why)
@@ -209,7 +252,7 @@ pub(super) fn next(restore: &mut StackRestore, facts: &Facts) -> Step {
                 fail(restore, why)
             };
         };
-        claims.push(&**claim);
+        claims.push(claim);
     }
     let mut has_moved = false;
     for (volume, claim) in restore.volumes.iter_mut().zip(&claims) {
@@ -219,11 +262,10 @@ pub(super) fn next(restore: &mut StackRestore, facts: &Facts) -> Step {
         restore.phase = RestorePhase::Copying;
         return Step::Record;
     }
-    // Their tasks had ended before the switch began, so a lost node writes to none of them.
-    if !is_undo
-        && restore.has_begun_to_switch()
-        && restore.volumes.iter().any(|it| facts.is_lost(&it.to))
-    {
+    // Their tasks had ended before the switch began, or the user has confirmed that the node is off.
+    let has_begun = restore.has_begun_to_switch();
+    let may_leave = |it: &RestoredVolume| (has_begun || it.is_forced) && facts.is_lost(&it.to);
+    if !is_undo && restore.volumes.iter().any(may_leave) {
         return Step::Relocate(facts.candidates(restore, &claims));
     }
     let mut volumes = restore.volumes.iter().zip(&claims).enumerate();
@@ -235,10 +277,11 @@ pub(super) fn next(restore: &mut StackRestore, facts: &Facts) -> Step {
                 }
                 None => {
                     // The services would be down for as long as the job runs.
-                    let mut jobs =
-                        facts.found.tasks.iter().map(|it| &it.task).filter(|it| {
-                            it.desired == DesiredState::Complete && it.holds_resources()
-                        });
+                    let mut jobs = facts.found.tasks.iter().map(|it| &it.task).filter(|it| {
+                        it.desired == DesiredState::Complete
+                            && it.holds_resources()
+                            && it.node.as_ref().is_some_and(|node| !facts.is_down(node))
+                    });
                     let uses_any = |task: &&Arc<Task>| {
                         (task.local_volumes().iter())
                             .any(|it| claims.iter().any(|claim| claim.volume == it.name))
@@ -262,6 +305,9 @@ pub(super) fn next(restore: &mut StackRestore, facts: &Facts) -> Step {
             let mut is_in_use =
                 claims.iter().any(is_saved) && facts.now.since(restore.since) < BACKUP_WAIT;
             for (_, (volume, claim)) in volumes {
+                if volume.is_forced && facts.is_down(&claim.node) {
+                    continue;
+                }
                 let mut tasks = facts.found.tasks.iter().map(|it| &it.task);
                 let user = tasks.find(|it| {
                     it.node.as_ref() == Some(&claim.node)

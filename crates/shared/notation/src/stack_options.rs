@@ -1,0 +1,70 @@
+//! The options that a stack remembers from one deploy to the next, and the labels in which its services have them.
+
+use crate::conditions::ACCEPTED_LABEL;
+use crate::mounts::{HOST_LABEL, PROTECTED_LABEL};
+use std::collections::BTreeMap;
+
+/// The label with the paths of `--upload`, as a JSON list.
+pub const UPLOAD_LABEL: &str = "starling.stack.upload";
+/// The same for `--omit`.
+pub const OMIT_LABEL: &str = "starling.stack.omit";
+/// The label with the value of `--backup-every`.
+pub const BACKUP_EVERY_LABEL: &str = "starling.stack.backup-every";
+/// The label of a stack with `--absolute-volumes`.
+pub const ABSOLUTE_VOLUMES_LABEL: &str = "starling.stack.absolute-volumes";
+/// The label with a service's names from `--https`, as `HOST:PORT,HOST:PORT/PATH`.
+pub const HTTPS_LABEL: &str = "starling.stack.https";
+/// The label with the value of `--traefik-routes`, as `true` or `false`.
+pub const TRAEFIK_ROUTES_LABEL: &str = "starling.stack.traefik-routes";
+/// The value of [`HOST_LABEL`] in a stack with `--spread`.
+pub const ANY_HOST: &str = "any";
+
+type Texts = BTreeMap<String, String>;
+
+/// The flags of `stack deploy` that need not be repeated.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StackOptions {
+    /// The value of `--protect`; absent if the stack is not protected.
+    pub protect: Option<String>,
+    /// `--spread`.
+    pub spread: bool,
+    /// `--backup-every`.
+    pub backup_every: Option<String>,
+    /// `--absolute-volumes`.
+    pub absolute_volumes: bool,
+    /// `--traefik-routes`.
+    pub traefik_routes: Option<bool>,
+    /// The paths of `--upload`.
+    pub upload: Vec<String>,
+    /// The paths of `--omit`.
+    pub omit: Vec<String>,
+    /// The value of [`HTTPS_LABEL`], by the name of the service.
+    pub https: Texts,
+    /// The value of [`ACCEPTED_LABEL`], by the name of the service.
+    pub accepted: Texts,
+}
+
+impl StackOptions {
+    /// Reads the names and labels of a stack's services. If they disagree, the first one that has a label counts.
+    pub fn of<'a>(services: impl Iterator<Item = (&'a String, &'a Texts)> + Clone) -> StackOptions {
+        let label = |key| services.clone().find_map(|(_, labels)| labels.get(key));
+        let paths = |key| label(key).and_then(|it| serde_json::from_str(it).ok());
+        let by_service = |key| {
+            let own = |(name, labels): (&String, &Texts)| {
+                labels.get(key).map(|it| (name.clone(), it.clone()))
+            };
+            services.clone().filter_map(own).collect()
+        };
+        StackOptions {
+            protect: label(PROTECTED_LABEL).filter(|it| *it != "false").cloned(),
+            spread: label(HOST_LABEL).is_some_and(|it| it == ANY_HOST),
+            backup_every: label(BACKUP_EVERY_LABEL).cloned(),
+            absolute_volumes: label(ABSOLUTE_VOLUMES_LABEL).is_some(),
+            traefik_routes: label(TRAEFIK_ROUTES_LABEL).map(|it| it == "true"),
+            upload: paths(UPLOAD_LABEL).unwrap_or_default(),
+            omit: paths(OMIT_LABEL).unwrap_or_default(),
+            https: by_service(HTTPS_LABEL),
+            accepted: by_service(ACCEPTED_LABEL),
+        }
+    }
+}
