@@ -1,6 +1,7 @@
 //! `stack restore`, which the swarm carries out. Needs root.
 
 mod history;
+mod lifetime;
 mod shop;
 
 use anyhow::{Result, ensure};

@@ -35,7 +35,7 @@ impl Harness {
     }
 
     /// The change that the leader makes of a report about the volume's current move.
-    fn change_for(&self, node: &str, volume: &str, news: News) -> Option<Change> {
+    pub(super) fn change_for(&self, node: &str, volume: &str, news: News) -> Option<Change> {
         let (id, volume) = (self.moved(volume).id, volume.into());
         report(&self.store, &node.into(), Report { id, volume, news })
     }

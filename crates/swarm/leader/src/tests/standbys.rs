@@ -1,6 +1,7 @@
 //! Standbys and failovers, with the leader's other loops. The simulator tests the leases.
 
 mod changing_volumes;
+mod crossings;
 mod disposal;
 mod expiry;
 mod full_hosts;
