@@ -62,6 +62,7 @@ use model::{
     SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, Service, ServiceId, ServiceSpec,
     TaskId, TaskState, TaskStatus, Timestamp,
 };
+use notation::conditions::Risk;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -706,11 +707,7 @@ impl Harness {
         self.send_accepting(&[], write)
     }
 
-    fn send_accepting(
-        &mut self,
-        risks: &[notation::conditions::Risk],
-        write: Write,
-    ) -> RequestToken {
+    fn send_accepting(&mut self, risks: &[Risk], write: Write) -> RequestToken {
         let mut actor = model::Actor::root();
         actor.accepted = risks.iter().map(|it| it.name().into()).collect();
         self.last_request += 1;
@@ -730,11 +727,7 @@ impl Harness {
         self.execute_accepting(&[], write)
     }
 
-    fn execute_accepting(
-        &mut self,
-        risks: &[notation::conditions::Risk],
-        write: Write,
-    ) -> Result<Written, ControlError> {
+    fn execute_accepting(&mut self, risks: &[Risk], write: Write) -> Result<Written, ControlError> {
         let token = self.send_accepting(risks, write);
         while !self.replies.contains_key(&token) {
             assert!(self.commit(), "the request is not answered");

@@ -5,7 +5,7 @@ use super::*;
 use model::container::MountKind;
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::standby::STANDBY_LABEL;
-use notation::conditions::{ACCEPTED_LABEL, Risk};
+use notation::conditions::ACCEPTED_LABEL;
 use notation::mounts::{HOST_LABEL, PROTECTED_LABEL};
 
 /// The write and its dry run are refused, also with the other risks, and it is carried out with `risk`.

@@ -4,7 +4,6 @@ use super::guard::{needs, of_file};
 use super::writers::{creation, db, swarm_with, with};
 use super::*;
 use model::stack::StackOptions;
-use notation::conditions::Risk;
 use notation::mounts::PROTECTED_LABEL;
 use notation::stack_options::HTTPS_LABEL;
 

@@ -2,7 +2,6 @@
 
 use super::writers::{db, swarm_with};
 use super::*;
-use notation::conditions::Risk;
 
 fn set_stopped(h: &mut Harness, name: &str, is_stopped: bool) {
     let mut spec = ServiceSpec::clone(&h.service(&id(h, name)).spec);

@@ -8,7 +8,6 @@ use model::one_off::ONE_OFF_LABEL;
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::CLAIM_LABEL;
 use model::volume::storage::SHARED_MOUNTS_LABEL;
-use notation::conditions::Risk;
 use notation::mounts::PROTECTED_LABEL;
 use notation::writers::WRITES_WITH_LABEL;
 

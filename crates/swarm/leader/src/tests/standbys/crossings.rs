@@ -8,7 +8,6 @@ use super::one_host::{SYNC, listing, member};
 use super::*;
 use model::Task;
 use model::stack::{DeployedService, StackAction, StackDeploy, StackWrite};
-use notation::conditions::Risk;
 use proptest::prelude::*;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
