@@ -98,7 +98,12 @@ impl VolumeBackups for Fake {
     fn local_lineage(&self, _: &str) -> Option<String> {
         None
     }
-    async fn read(&self, _: Access, _: String) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
+    async fn read(
+        &self,
+        _: Access,
+        _: String,
+        _: Option<u64>,
+    ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
         unreachable!("there is no engine to read it")
     }
     async fn read_path(

@@ -86,11 +86,13 @@ pub trait VolumeBackups: Send + Sync + 'static {
         force: bool,
         progress: OnProgress,
     ) -> Result<Findings, Error>;
-    /// A backup as an archive for an import. Any failure is a read error, never an early end.
+    /// A backup as an archive for an import. Any failure is a read error, never an early end. With `room`, it fails at once
+    /// if the files need more bytes.
     async fn read(
         &self,
         access: Access,
         id: String,
+        room: Option<u64>,
     ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error>;
     /// As [`Self::read`], for the regular file at this path of the volume, or with `as_tar` the directory.
     async fn read_path(

@@ -248,6 +248,14 @@ pub fn read(access: Access, id: String) -> BoxFuture<'static, Result<Reader>> {
     )
 }
 
+/// As [`read`], for a disk that can take `room` bytes. This reads all of the backup's directories first.
+///
+/// # Errors
+/// As [`read`], and before it sends anything if the files would not fit. Holes and further hard links take no room.
+pub fn read_within(access: Access, id: String, room: u64) -> BoxFuture<'static, Result<Reader>> {
+    receive(access, Work::ReadWithin { id, room })
+}
+
 /// As [`read`], for the regular file at this path in the volume, or with `as_tar` for the directory.
 ///
 /// # Errors

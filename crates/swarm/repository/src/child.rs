@@ -110,6 +110,7 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
         Work::Search { ids, path } => found.backups.extend(archive::search(session, &ids, &path)?),
         Work::Repair { force } => found.damaged = repair::repair(session, force)?,
         Work::ReadEntry { id, path } => archive::send_entry(session, &id, &path)?,
+        Work::ReadWithin { id, room } => archive::send_within(session, &id, room)?,
         Work::Read { id, path, as_tar } => archive::send(session, &id, &path, as_tar)?,
     }
     if let Ok(used) = getrusage(UsageWho::RUSAGE_SELF) {

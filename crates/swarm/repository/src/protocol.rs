@@ -91,6 +91,11 @@ pub(crate) enum Work {
         path: String,
         as_tar: Option<bool>,
     },
+    /// Sends a whole backup, unless its files need more bytes than `room`.
+    ReadWithin {
+        id: String,
+        room: u64,
+    },
 }
 
 /// A [`crate::Source`] without its data.

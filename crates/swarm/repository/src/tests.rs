@@ -374,3 +374,18 @@ async fn a_file_with_the_bytes_of_an_empty_directory_is_restored() {
     }
     assert_eq!(it.content(&second, "graph").await, content.as_bytes());
 }
+
+#[tokio::test]
+async fn a_backup_is_read_only_if_its_files_fit_without_their_holes_and_links() {
+    const DATA: u64 = 100_000;
+    let place = Place::new();
+    place.write("rows", "x".repeat(DATA as usize));
+    fs::hard_link(place.volume.join("rows"), place.volume.join("link")).unwrap();
+    let sparse = fs::File::create(place.volume.join("sparse")).unwrap();
+    sparse.set_len(64 << 20).unwrap();
+    let id = place.back_up().await.unwrap().id;
+    let read = |room| read_within(place.access.clone(), id.clone(), room);
+    let refusal = read(DATA - 1).await.map(drop).unwrap_err();
+    assert!(refusal.text.contains("need 100kB"), "{refusal}");
+    read(DATA).await.map(drop).unwrap();
+}

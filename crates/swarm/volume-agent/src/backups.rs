@@ -194,8 +194,13 @@ impl backend::VolumeBackups for Backups {
         &self,
         access: Access,
         id: String,
+        room: Option<u64>,
     ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
-        repository::read(access, id).await.map_err(refused)
+        let reader = match room {
+            Some(room) => repository::read_within(access, id, room),
+            None => repository::read(access, id),
+        };
+        reader.await.map_err(refused)
     }
 
     async fn read_path(

@@ -231,6 +231,8 @@ async fn restore_here(
     let asked = std::mem::replace(&mut how.labels, backup.labels.clone());
     how.labels.extend(asked);
     let (backend, shown, counter) = (backend(&call.api)?, read::shown(backup), reporter.clone());
+    // A backup's size includes holes, so only its files tell whether one that seems too large fits.
+    let room = (call.engine()?.room_for_import()).filter(|room| backup.bytes > *room);
     // This future runs at the engine's first read, so no backup is held if the engine refuses the import.
     let open = async move {
         if let Some(history) = history {
@@ -241,7 +243,7 @@ async fn restore_here(
             (progress.source, progress.warnings) = (source, warnings);
             (progress.total, progress.backup) = (shown.size, Some(shown));
         });
-        match backend.read(access, id).await {
+        match backend.read(access, id, room).await {
             Ok(tar) => Ok(ReaderStream::with_capacity(tar, CHUNK_BYTES)),
             Err(error) => Err(io::Error::other(ApiError::from(error))),
         }

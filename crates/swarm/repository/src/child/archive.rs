@@ -11,6 +11,7 @@ use crate::protocol::DATA;
 use crate::{Error, ErrorKind, File, Result};
 use images::tarball::Chunk;
 use images::tarball::write::{self, MAX_RUNS};
+use notation::units::human_size;
 use rustic_core::Id;
 use rustic_core::repofile::{Node, NodeType};
 use std::collections::BTreeMap;
@@ -130,7 +131,7 @@ pub(super) fn send(
     path: &str,
     as_tar: Option<bool>,
 ) -> Result<()> {
-    let (mut blobs, root) = find(session, id, path)?;
+    let (blobs, root) = find(session, id, path)?;
     if as_tar.is_some_and(|as_tar| {
         if as_tar {
             !root.is_dir()
@@ -144,6 +145,23 @@ pub(super) fn send(
         );
         return Err(Error::new(ErrorKind::NoBackup, text));
     }
+    send_node(session, blobs, root)
+}
+
+pub(super) fn send_within(session: &'static Session, id: &str, room: u64) -> Result<()> {
+    let (mut blobs, root) = find(session, id, "")?;
+    let needed = Tar::new(&mut blobs).stored_bytes(root.clone())?;
+    if needed > room {
+        let [needed, room] =
+            [needed, room].map(|it| human_size(it.try_into().unwrap_or(i64::MAX), 3));
+        return Err(Error::other(format!(
+            "the backup's files need {needed}, and the disk has {room} beside its reserve for running tasks: make room, or choose another host"
+        )));
+    }
+    send_node(session, blobs, root)
+}
+
+fn send_node(session: &'static Session, mut blobs: Blobs, root: Node) -> Result<()> {
     session.send(DATA, &[]).map_err(Error::other)?;
     if root.is_dir() {
         Tar::new(&mut blobs).write(root, b".")?;
@@ -204,6 +222,22 @@ impl Tar<'_> {
             directories: Vec::new(),
             first_names: BTreeMap::new(),
         }
+    }
+
+    /// The bytes of the files that are written, without their holes.
+    fn stored_bytes(&self, root: Node) -> Result<u64> {
+        let (mut pending, mut linked, mut bytes) =
+            (vec![root], std::collections::BTreeSet::new(), 0u64);
+        while let Some(node) = pending.pop() {
+            if node.is_dir() {
+                pending.extend(self.blobs.tree(node.subtree)?.nodes);
+            } else if node.meta.links <= 1 || linked.insert((node.meta.device_id, node.meta.inode))
+            {
+                let (runs, _) = self.remove_holes(&mut content(self.blobs, &node)?);
+                bytes = bytes.saturating_add(runs.iter().map(|run| run.length).sum());
+            }
+        }
+        Ok(bytes)
     }
 
     fn write(mut self, root: Node, root_name: &[u8]) -> Result<()> {

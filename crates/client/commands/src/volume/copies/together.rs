@@ -5,6 +5,7 @@ use super::plan::VolumeHost;
 use super::switch::{UseArgs, reinstate, restored_name};
 use super::{by_swarm, moment, read_copies, services};
 use crate::volume::backup::{self, RestoreArgs};
+use api_types::hosts::NodeUsage;
 use api_types::service::Service;
 use api_types::stack_restore::StackRestoreRequest;
 use api_types::starling::VolumeClaim;
@@ -126,6 +127,29 @@ fn show(session: &mut Session, volume: &str, backup: &Backup) -> Result<()> {
     ))
 }
 
+/// Only the host can tell whether the files fit, because a backup's size includes their holes.
+async fn show_lack_of_room(session: &mut Session, parts: &[Part]) -> Result<()> {
+    let hosts: Vec<NodeUsage> = (session.client.get("/swarm/usage", &[]).await).unwrap_or_default();
+    for usage in hosts.iter().filter(|it| it.disk_total > 0) {
+        let own = Vec::from_iter(
+            parts
+                .iter()
+                .filter(|it| it.is_reachable && it.place.node == usage.node_id),
+        );
+        let bytes = own
+            .iter()
+            .map(|it| it.backup.size)
+            .fold(0, u64::saturating_add);
+        if bytes > usage.disk_available {
+            session.console.line(format!(
+                "Too little room: the backups have {}, and {} has {} free. Unless their files are sparse, the restore fails and changes nothing.",
+                backup::size(bytes), own[0].place.host, backup::size(usage.disk_available)
+            ))?;
+        }
+    }
+    Ok(())
+}
+
 async fn beside(
     session: &mut Session,
     parts: &[Part],
@@ -146,6 +170,7 @@ async fn beside(
         }
         show(session, name, backup)?;
     }
+    show_lack_of_room(session, parts).await?;
     if flags.dry_run {
         return session.console.line("Nothing was changed.");
     }
@@ -209,6 +234,7 @@ async fn in_place(
     session
         .console
         .line("Lost: the writes since then.\nKept: the present data, as old copies.")?;
+    show_lack_of_room(session, parts).await?;
     let lost = parts.iter().filter(|it| !it.is_reachable);
     for host in BTreeSet::from_iter(lost.map(|it| &it.place.host)) {
         session.console.line(match is_forced {
