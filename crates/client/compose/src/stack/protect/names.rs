@@ -22,6 +22,11 @@ pub fn anonymous_volume(stack: &str, service: &str, target: &str) -> String {
     format!("{stack}_{service}.at.{}", encoded(&target[1..]))
 }
 
+/// The service for whose path `target` [`anonymous_volume`] gives this name.
+pub(super) fn anonymous_owner<'a>(volume: &'a str, target: &str) -> Option<&'a str> {
+    volume.strip_suffix(&format!(".at.{}", encoded(target.strip_prefix('/')?)))
+}
+
 /// The inverse of [`anonymous_volume`], for the paths that a name has in full.
 pub(super) fn anonymous_target(stack: &str, service: &str, volume: &str) -> Option<String> {
     let path = volume.strip_prefix(&format!("{stack}_{service}.at."))?;

@@ -86,12 +86,11 @@ fn inherited(work: &Work<'_>, stack: &Stack, before: &[Use], after: &[Use]) -> V
             .iter()
             .filter(|it| !after.iter().any(|new| new.service == it.service))
         {
-            let is_anonymous = old.part.volume().is_some_and(|it| it.contains(".at."));
             let is_kept = |(around, _): (&Use, Part)| {
                 let mut own = before.iter().filter(|it| it.service == old.service);
                 around.target != old.target && own.any(|it| it.target == around.target)
             };
-            if is_anonymous && seen(after, &spec.name, &old.target).is_some_and(is_kept) {
+            if old.is_anonymous() && seen(after, &spec.name, &old.target).is_some_and(is_kept) {
                 let name =
                     names::anonymous_volume(&stack.name, key_of(work.project, spec), &old.target);
                 all.push(Use {
@@ -108,10 +107,8 @@ fn inherited(work: &Work<'_>, stack: &Stack, before: &[Use], after: &[Use]) -> V
 /// The anonymous volumes that are needed where a volume gets another path or service. They were mounted below it, so they
 /// have some of its files.
 fn displaced(work: &Work<'_>, stack: &Stack, before: &[Use], after: &[Use]) -> Vec<Use> {
-    let is_left_behind = |old: &&Use| {
-        old.part.volume().is_some_and(|it| it.contains(".at."))
-            && !after.iter().any(|it| it.part == old.part)
-    };
+    let is_left_behind =
+        |old: &&Use| old.is_anonymous() && !after.iter().any(|it| it.part == old.part);
     let mut all = Vec::new();
     for old in before.iter().filter(is_left_behind) {
         let others = Vec::from_iter(before.iter().filter(|it| *it != old).cloned());
@@ -161,8 +158,7 @@ impl<'a> Sides<'a> {
                 .is_some_and(|it| work.before.mounts.contains(&it))
         };
         let was_leftover = |it: &Use| {
-            let is_anonymous = it.part.volume().is_some_and(|name| name.contains(".at."));
-            is_anonymous && (leftovers.contains(it) || after.contains(it)) && !is_recorded(it)
+            it.is_anonymous() && (leftovers.contains(it) || after.contains(it)) && !is_recorded(it)
         };
         before.retain(|it| facts.swarm.record.is_none() || !was_leftover(it));
         for spec in &stack.services {
@@ -278,7 +274,7 @@ impl<'a> Sides<'a> {
     /// not count if the old path gets a new anonymous volume, which the user has not asked for.
     fn stays_or_moves(&self, part: &Part, new: &Use) -> bool {
         let before = paths(self.running(), &new.service, part);
-        let is_anonymous = new.part.volume().is_none_or(|it| it.contains(".at."));
+        let is_anonymous = new.part.volume().is_none() || new.is_anonymous();
         let has_moved = || {
             paths(&self.after, &new.service, part)
                 .iter()

@@ -9,7 +9,7 @@ use crate::paths::join;
 use crate::stack::protect::files::inside;
 use crate::stack::protect::hosts::SAME_HOST;
 use crate::stack::protect::places::below;
-use crate::stack::protect::{is_job, is_listed, mounts};
+use crate::stack::protect::{is_job, is_listed, mounts, names};
 
 /// What has files.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +82,15 @@ impl Use {
         }
     }
 
+    /// Whether its volume replaces an anonymous one of its service, or of the service whose `pre_start` it is.
+    pub(super) fn is_anonymous(&self) -> bool {
+        let owner = self
+            .part
+            .volume()
+            .and_then(|it| names::anonymous_owner(it, &self.target));
+        owner.is_some_and(|it| self.service.starts_with(it))
+    }
+
     pub(super) fn record(&self) -> Option<RecordedMount> {
         Some(RecordedMount {
             service: self.service.clone(),
@@ -139,4 +148,26 @@ pub(super) fn paths(uses: &[Use], service: &str, part: &Part) -> Vec<String> {
     let own = uses.iter().filter(|it| it.service == service);
     let paths = own.filter_map(|it| Some(join(&it.target, &it.part.way_to(part)?)));
     Vec::from_iter(paths.filter(|path| seen(uses, service, path).is_some_and(|it| it.1 == *part)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_volume_that_was_named_for_a_path_is_anonymous() {
+        let is_anonymous = |volume: String| {
+            let (service, target) = ("shop_db".into(), "/x".into());
+            Use::recorded(&RecordedMount {
+                service,
+                target,
+                volume,
+                subpath: String::new(),
+            })
+            .is_anonymous()
+        };
+        assert!(is_anonymous(names::anonymous_volume("shop", "db", "/x")));
+        assert!(!is_anonymous(names::directory_volume("shop", "data/at/x")));
+        assert!(!is_anonymous("shop_db.at.home".into()));
+    }
 }
