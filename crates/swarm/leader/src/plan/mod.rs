@@ -120,8 +120,16 @@ pub fn plan_as(
         plan.unchanged = compare::unchanged_in(name, &before, &state);
     }
     plan.version = subject.version(&before);
+    let is_waiting = |it: &mut model::plan::Unplaced| awaits_failover(&state, &it.service_name);
+    let waiting = Vec::from_iter(plan.unplaced.extract_if(.., is_waiting));
     plan.fails = !plan.unplaced.is_empty() || notes.iter().any(|note| note.is_failure);
     plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
+    plan.notes.extend(waiting.iter().map(|it| {
+        format!(
+            "service {} would start once its volumes have failed over",
+            it.service_name
+        )
+    }));
     plan.notes
         .extend(routes.into_iter().chain(moves).chain(of_drain).flatten());
     review(&before, &mut state, &mut plan);
@@ -140,6 +148,25 @@ pub fn plan_as(
         ));
     }
     Ok(plan)
+}
+
+/// Whether a standby is about to take over a volume of the service, or of the stack whose host it shares.
+fn awaits_failover(view: &Store, name: &str) -> bool {
+    let Some(service) = view.service_by_name(name) else {
+        return false;
+    };
+    let stack = view.sharing_host(service).into_iter();
+    let services = stack
+        .flat_map(|it| view.services_sharing_host(it))
+        .chain([&**service]);
+    let volumes = services.flat_map(|it| it.spec.local_volumes(&it.id));
+    volumes.filter_map(|it| view.claim(&it.name)).any(|claim| {
+        let is_down =
+            (view.node(&claim.node)).is_some_and(|it| it.status.state == model::NodeState::Down);
+        let may_begin =
+            (claim.standbys.iter()).any(|it| it.policy.is_automatic && !it.members.is_empty());
+        claim.failing_over().is_some() || (is_down && may_begin)
+    })
 }
 
 /// The state at rest after `changes`, unless they are refused or that is too much work.

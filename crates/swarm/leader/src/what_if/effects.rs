@@ -145,6 +145,15 @@ impl Loss<'_> {
         if !crashes && !is_out(view, service) {
             return None;
         }
+        // The loss of another host does not concern a task that fetches its image, or starts for the first time.
+        let starts_elsewhere = |task: &std::sync::Arc<Task>| {
+            task.is_wanted() && task.placed_on().is_some_and(|it| *it != self.node.id)
+        };
+        let has_failed =
+            tasks().any(|it| matches!(it.status.state, TaskState::Failed | TaskState::Rejected));
+        if !has_failed && tasks().any(starts_elsewhere) {
+            return None;
+        }
         let erring = tasks().filter(|it| !it.status.error.is_empty());
         let reason = match erring.max_by_key(|it| it.meta.version) {
             Some(task) => format!("it does not run even now: {}", task.status.error),

@@ -171,3 +171,39 @@ fn each_node_learns_where_the_protected_volumes_are() {
     assert_eq!(places(&known(&s)), "data:host-b");
     assert_ne!(known(&s).protected_version, before.protected_version);
 }
+
+#[test]
+fn a_service_that_is_added_during_a_failover_waits_for_it() {
+    for (label, fails) in [(AUTO, false), ("every=10s", true)] {
+        let mut s = shop(&[labelled(member("db", "data"), label)]);
+        while s.h.state("a") != NodeState::Down {
+            s.lose("a", 1);
+        }
+        let write = Write::CreateService(labelled(member("cache", "cache"), label).into());
+        let plan = crate::plan(
+            s.h.store.clone(),
+            s.h.now,
+            &Limits::default(),
+            write.clone(),
+        );
+        assert_eq!(plan.unwrap().fails, fails, "{label}");
+        s.h.execute(write).unwrap();
+        s.pass(40);
+        assert_eq!(s.hosts("db cache"), if fails { " " } else { "b b" });
+    }
+}
+
+#[test]
+fn only_the_loss_of_its_own_host_concerns_a_service_that_is_starting() {
+    let mut s = shop(&[sync("db", "data")]);
+    s.h.agents.get_mut("a").unwrap().slow_image = Some("slow");
+    s.stack(&[changed(&sync("db", "data"), |it| {
+        it.container.image = "slow".into()
+    })]);
+    let losses = s.what_if().hosts.into_iter();
+    let stopping = losses.filter(|it| it.effects.iter().any(|it| it.needs_person));
+    assert_eq!(
+        String::from_iter(stopping.map(|it| it.node.to_string())),
+        "a"
+    );
+}
