@@ -2,7 +2,8 @@
 
 use api_types::network::CreateResponse;
 use api_types::service::Service;
-use compose::stack::{self, Stack};
+use compose::stack::protect::{Options, Report};
+use compose::stack::{self, DeployPlan, Stack};
 use compose::{Project, Warning};
 
 use super::builds::Builds;
@@ -10,9 +11,7 @@ use super::survey::{self, Survey};
 use super::taken::{self, Taken};
 use super::{DeployArgs, about, history, label, outcome, protect, trial, warnings, write};
 use crate::project::{self, Disk, invalid};
-use api_types::stack::StackDeployResponse;
 use api_types::stack_record::StackRecord;
-use api_types::standby::STANDBY_LABEL;
 use client::{Error, Result};
 use console::session::{Session, object};
 
@@ -141,29 +140,38 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
     survey.secrets_and_configs.sweep(session, &stack.name).await
 }
 
-/// It is safe to repeat. A dry run ends here, with `None`. `built` has the keys of the services with `build`, and
-/// `unbuilt` the warnings for those that are not built.
-async fn prepare(
+/// The swarm as a deploy finds it, once its images are built.
+struct Built {
+    /// The last revision.
+    after: Option<u64>,
+    deployed: Vec<Service>,
+    options: Options,
+    /// The keys of the services that were built, or would be in a dry run.
+    keys: Vec<String>,
+    builds: Builds,
+}
+
+/// Builds the images that the deploy needs. `buildable` has the keys of the services with `build`, and `unbuilt` the
+/// warnings for those that are not built.
+async fn build(
     session: &mut Session,
     args: &DeployArgs,
-    project: &Project,
-    mut own: Stack,
-    (built, unbuilt): (&[String], &[Warning]),
+    (project, stack): (&Project, &Stack),
+    (buildable, unbuilt): (&[String], &[Warning]),
     taken: &Taken,
-) -> Result<Option<Prepared>> {
+) -> Result<Built> {
     let mut after = last_revision(session, args).await?;
     // This also keeps a build from being wasted on a worker.
     let mut deployed = survey::deployed(session, args).await?;
-    super::backup::ensure_restored_are_used(session, project, &own, &deployed).await?;
-    let options = args.protect.options(project, &own, &deployed)?;
-    let to_build = match (args.build, &args.images_from, options.mode) {
-        (true, ..) => built.to_vec(),
-        (_, None, Some(_)) => protect::unbuilt(session, project, built, &deployed).await,
+    super::backup::ensure_restored_are_used(session, project, stack, &deployed).await?;
+    let options = args.protect.options(project, stack, &deployed)?;
+    let keys = match (args.build, &args.images_from, options.mode) {
+        (true, ..) => buildable.to_vec(),
+        (_, None, Some(_)) => protect::unbuilt(session, project, buildable, &deployed).await,
         _ => Vec::new(),
     };
     let is_built = |it: &&Warning| {
-        to_build
-            .iter()
+        keys.iter()
             .any(|key| it.about == format!("services.{key}.build"))
     };
     let unbuilt = unbuilt
@@ -171,38 +179,69 @@ async fn prepare(
         .filter(|it| args.images_from.is_none() && !is_built(it));
     project::warn(session, &Vec::from_iter(unbuilt.cloned()));
     let mut ids = compose::Texts::new();
-    if !to_build.is_empty() && !args.dry_run {
+    if !keys.is_empty() && !args.dry_run {
         warnings::flush(session);
-        ids =
-            crate::compose::build_for_stack(session, project, to_build.clone(), args.quiet).await?;
+        ids = crate::compose::build_for_stack(session, project, keys.clone(), args.quiet).await?;
         after = last_revision(session, args).await?;
         deployed = survey::deployed(session, args).await?;
     }
-    let mut built = Builds::new(
-        built.iter().map(|it| project.image_of(it)),
-        ids,
-        taken.clone(),
-    );
-    built.plan(
-        to_build
-            .iter()
-            .filter(|_| args.dry_run)
+    let images = buildable.iter().map(|it| project.image_of(it));
+    let mut builds = Builds::new(images, ids, taken.clone());
+    let planned = keys.iter().filter(|_| args.dry_run);
+    builds.plan(
+        planned
             .map(|it| project.image_of(it))
             .chain(args.rehearsal.images()),
     );
+    Ok(Built {
+        after,
+        deployed,
+        options,
+        keys,
+        builds,
+    })
+}
+
+/// A deploy that the daemon has tried, and of which nothing is written yet.
+pub(super) struct Tried {
+    /// With the changes of `--protect` and `--https`.
+    pub(super) stack: Stack,
+    pub(super) options: Options,
+    pub(super) report: Report,
+    pub(super) survey: Survey,
+    pub(super) plan: DeployPlan,
+    pub(super) outcomes: trial::Outcomes,
+    /// The last revision.
+    pub(super) after: Option<u64>,
+    /// The keys of the services that were built, or would be in a dry run.
+    pub(super) built: Vec<String>,
+}
+
+async fn try_out(
+    session: &mut Session,
+    args: &DeployArgs,
+    project: &Project,
+    mut stack: Stack,
+    built: Built,
+) -> Result<Tried> {
+    let Built {
+        after,
+        deployed,
+        options,
+        keys,
+        builds,
+    } = built;
     let report = protect::apply(
         session,
         project,
-        &mut own,
+        &mut stack,
         (args, &options),
         &deployed,
-        &built,
+        &builds,
     )
     .await?;
-    let translates = options.traefik_routes == Some(true);
-    let stack = &own;
-    let mut survey = survey::survey(session, args, stack, deployed, built).await?;
-    let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
+    let survey = survey::survey(session, args, &stack, deployed, builds).await?;
+    let plan = stack::plan(&stack, &survey.found, args.prune).map_err(invalid)?;
     let outcomes = trial::try_all(session, args, &survey, &plan).await?;
     taken::ensure_pinned(&survey, &outcomes)?;
     // Without an earlier write, the deploy itself is refused soon enough.
@@ -211,7 +250,7 @@ async fn prepare(
     if let Some(after) = after.filter(|_| is_judged_whole && writes_first && !args.dry_run) {
         write::try_whole(session, args, &survey, &plan, &outcomes, after).await?;
     }
-    crate::project::warn(session, &plan.warnings);
+    project::warn(session, &plan.warnings);
     if !args.prune && !plan.orphans.is_empty() {
         session.console.warn(format!(
             "WARNING: not in the files, and left running without --prune: {}",
@@ -219,40 +258,53 @@ async fn prepare(
         ));
     }
     project::warn(session, &trial::waits(&plan, &outcomes));
-    if args.dry_run {
-        (args.rehearsal).keep((project, stack), (&plan, &outcomes), &report, &to_build);
-        let mut whole = StackDeployResponse::default();
-        if let Some(after) = after {
-            let has_standbys = plan
-                .steps
-                .iter()
-                .any(|it| it.spec.labels.contains_key(STANDBY_LABEL));
-            match write::try_whole(session, args, &survey, &plan, &outcomes, after).await {
-                // The plan is of use without it, as during an atomic deploy.
-                Err(_) if !has_standbys && !args.strict => {}
-                tried => whole = tried?,
-            }
-        }
-        // A new stack makes every loss worse.
-        whole.worse.take_if(|_| args.rehearsal.is_on());
-        whole
-            .warnings
-            .iter()
-            .for_each(|warning| session.console.warn(warning));
-        let found = trial::Findings {
-            report: &report,
-            builds: &to_build,
-            warnings: warnings::flush(session),
-            worse: whole.worse.as_ref(),
-        };
-        let shown = trial::show(session, args, &survey, &plan, &outcomes, found).await;
-        if !translates {
-            super::traefik_labels::show(session, stack).await;
-        }
-        return shown
-            .and(trial::show_worse(session, args, whole.worse))
-            .map(|()| None);
+    Ok(Tried {
+        stack,
+        options,
+        report,
+        survey,
+        plan,
+        outcomes,
+        after,
+        built: keys,
+    })
+}
+
+/// It is safe to repeat. A dry run ends here, with `None`.
+async fn prepare(
+    session: &mut Session,
+    args: &DeployArgs,
+    project: &Project,
+    stack: Stack,
+    buildable: (&[String], &[Warning]),
+    taken: &Taken,
+) -> Result<Option<Prepared>> {
+    let built = build(session, args, (project, &stack), buildable, taken).await?;
+    let tried = try_out(session, args, project, stack, built).await?;
+    match args.dry_run {
+        true => super::dry_run::show(session, args, project, &tried)
+            .await
+            .map(|()| None),
+        false => write_prerequisites(session, args, tried).await.map(Some),
     }
+}
+
+/// Shows the plan, and makes the backups, networks, secrets and configs that the services need.
+async fn write_prerequisites(
+    session: &mut Session,
+    args: &DeployArgs,
+    tried: Tried,
+) -> Result<Prepared> {
+    let Tried {
+        stack,
+        options,
+        report,
+        mut survey,
+        plan,
+        outcomes,
+        after,
+        ..
+    } = tried;
     for task in outcomes.values().filter_map(|it| it.unplaced.first()) {
         session.console.warn(format!(
             "WARNING: service {}: {}",
@@ -285,13 +337,13 @@ async fn prepare(
             "the stack has too many variables and mounts for a record",
         ));
     }
-    Ok(Some(Prepared {
-        stack: own,
+    Ok(Prepared {
+        stack,
         survey,
         outcomes,
         after,
         record,
-    }))
+    })
 }
 
 /// Returns the number of the last revision, or `None` if the swarm keeps none. Fails if it would refuse the deploy.

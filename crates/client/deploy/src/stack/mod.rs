@@ -5,6 +5,7 @@ mod builds;
 mod checkout;
 mod deploy;
 mod disposable;
+mod dry_run;
 mod git;
 mod history;
 mod images;
