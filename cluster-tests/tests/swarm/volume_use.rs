@@ -88,6 +88,36 @@ fn a_service_gets_an_old_copy_and_a_backup_and_can_go_back() -> Result<()> {
         has_started(m1, 4)
     })?;
     story.step(
+        "a switch that fails starts the service, and keeps the copy",
+        || {
+            let back = switch(m1, &backup, m1, "saved")?;
+            let reader = format!(
+                "run -d --name reader -v data:/data:ro {} sleep 1d",
+                cluster_tests::hosts::IMAGE
+            );
+            m1.cli_words(&reader, &[])?;
+            let refusal = eventually("the copy is listed", DEADLINE, || {
+                let refusal = m1.cli_refuses("volume use data", &[&back])?;
+                has(&refusal, "the switch has failed").map(|()| refusal)
+            })?;
+            has(&refusal, "reader")?;
+            has_started(m1, 3)?;
+            m1.cli_words("rm -f reader", &[])?;
+            let binary = m1.binary()?.display().to_string();
+            let state = || m1.api().get("/stacks/volume.data/restore");
+            let failed = state()?["Number"].clone();
+            let client = m1.follow("use", &[&binary, "volume", "use", "data", &back])?;
+            eventually("it has begun", DEADLINE, || {
+                ensure!(state()?["Number"] != failed, "{}", client.output());
+                Ok(())
+            })?;
+            client.signal(nix::sys::signal::Signal::SIGKILL).ok();
+            has_started(m1, 5)?;
+            ensure!(fs::read_to_string(rows(m1))? == "latest");
+            Ok(())
+        },
+    )?;
+    story.step(
         "another host restores a backup, and keeps its own copy",
         || {
             switch(m1, &format!("{backup} --node w1"), w1, "saved")?;

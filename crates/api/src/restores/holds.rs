@@ -6,6 +6,7 @@ use crate::routes::volume_backups::history::{Files, Replacement};
 use futures_util::{StreamExt, stream};
 use leader::restores::Facts;
 use model::stack::{RestoredVolume, StackRestore};
+use model::volume::copies::VolumeCopy;
 use model::{Mark, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,11 +33,18 @@ pub(super) struct Holds {
     records: Vec<(String, JoinHandle<Vec<String>>)>,
 }
 
-async fn hold(api: Api, volume: RestoredVolume, is_undo: bool) -> (String, Replacement) {
-    let files = match is_undo {
-        true => Files::Former(volume.source_until),
-        false => Files::Backup {
-            id: &volume.source,
+/// `copy` is what the node has reported of the volume's next data.
+async fn hold(
+    api: Api,
+    volume: RestoredVolume,
+    is_undo: bool,
+    copy: Option<VolumeCopy>,
+) -> (String, Replacement) {
+    let files = match (is_undo, volume.source.as_str()) {
+        (true, _) => Files::Former(volume.source_until),
+        (false, "") => copy.as_ref().map_or(Files::Other, Files::Copy),
+        (false, id) => Files::Backup {
+            id,
             is_of_swarm: false,
         },
     };
@@ -48,7 +56,12 @@ impl Holds {
     /// Holds the backups that the restore passes over, unless that is done, and the volume has got no backup since.
     pub(super) async fn prepare(&mut self, api: &Api, restore: &StackRestore, facts: &Facts) {
         let (mut bases, mut holds) = (BTreeMap::new(), Vec::new());
-        for volume in restore.volumes.iter().filter(|it| !it.is_switched) {
+        // A copy that has the volume's name already only gets a claim, and that request writes the history.
+        for volume in restore
+            .volumes
+            .iter()
+            .filter(|it| !it.is_switched && it.copy != it.name)
+        {
             let Some(claim) = facts.claim(&volume.name) else {
                 continue;
             };
@@ -60,7 +73,13 @@ impl Holds {
             };
             if (self.prepared.get(&volume.name)).is_none_or(|it| it.0 != basis) {
                 bases.insert(volume.name.clone(), basis);
-                holds.push(hold(api.clone(), volume.clone(), restore.at.is_none()));
+                let copy = facts.reported(&volume.to, &volume.copy).cloned();
+                holds.push(hold(
+                    api.clone(),
+                    volume.clone(),
+                    restore.at.is_none(),
+                    copy,
+                ));
             }
         }
         let mut holds = stream::iter(holds).buffer_unordered(AT_ONCE);

@@ -28,8 +28,9 @@ const SHORT_PAUSE: Duration = Duration::from_millis(100);
 const LONG_PAUSE: Duration = Duration::from_secs(3);
 /// The time between two looks at a copy in progress. Each writes its progress to the log.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(3);
-/// The copies that may fail in a row, on a node that works, before a restore that has changed nothing gives up.
-const MAX_FAILED_COPIES: u32 = 3;
+/// The copies that may fail in a row, on a node that works, before a restore that has changed nothing gives up. The
+/// same holds for the switches to a chosen copy.
+const MAX_FAILURES: u32 = 3;
 /// The characters of an obstacle. It may quote a node.
 const MAX_OBSTACLE_CHARS: usize = 1000;
 /// The warnings that a restore keeps. Each step writes them to the log.
@@ -51,7 +52,7 @@ pub async fn restore_stacks(
                 api: api.clone(),
                 own: own.clone(),
                 name: name.clone(),
-                failed_copies: 0,
+                failures: 0,
                 holds: Holds::default(),
             };
             (running.entry(name))
@@ -82,7 +83,7 @@ struct Runner {
     api: Api,
     own: OwnApi,
     name: String,
-    failed_copies: u32,
+    failures: u32,
     holds: Holds,
 }
 
@@ -177,9 +178,20 @@ impl Runner {
                     error = self.is_lost(&node) => Err(error),
                 };
                 let switched = switched.map_err(|it| format!("volume {}: {it}", volume.name));
-                switched.map(|warnings| {
+                if next.is_of_chosen_copy() && switched.is_err() {
+                    self.failures += 1;
+                    if self.failures >= MAX_FAILURES {
+                        (next.phase, self.failures) = (RestorePhase::Failed, 0);
+                    }
+                }
+                switched.map(|answer| {
+                    // An older manager could not store it.
+                    if next.is_of_chosen_copy() {
+                        next.volumes[at].retired = answer.retired;
+                    }
                     let notices = self.holds.record(&next.volumes[at].name, began);
-                    next.warnings.extend(warnings.into_iter().chain(notices));
+                    next.warnings
+                        .extend(answer.warnings.into_iter().chain(notices));
                     next.volumes[at].is_switched = true;
                 })
             }
@@ -208,7 +220,9 @@ impl Runner {
             );
             let has_given_up = next.phase == RestorePhase::Failed || next.number != stored.number;
             let mut unused = stored.volumes.clone();
-            unused.retain(|it| has_given_up && !it.is_switched && !it.copy.is_empty());
+            unused.retain(|it| {
+                has_given_up && !it.is_switched && !it.is_chosen && !it.copy.is_empty()
+            });
             let recorded = isolation::plain::spawn(async move {
                 record(&api, &name, stack.number(), &mut written).await?;
                 isolation::plain::spawn(async move { own.remove_copies(unused).await });
@@ -264,17 +278,13 @@ impl Runner {
             error = self.is_lost(&volume.to) => return Err(format!("volume {}: {error}", volume.name)),
             () = report => return Ok(()),
         };
-        self.failed_copies = if copied.is_ok() {
-            0
-        } else {
-            self.failed_copies + 1
-        };
+        self.failures = if copied.is_ok() { 0 } else { self.failures + 1 };
         next.volumes[at].is_copied = copied.is_ok();
-        if self.failed_copies >= MAX_FAILED_COPIES
+        if self.failures >= MAX_FAILURES
             && !next.has_begun_to_switch()
             && self.own.reaches(&volume.to).await
         {
-            (next.phase, self.failed_copies) = (RestorePhase::Failed, 0);
+            (next.phase, self.failures) = (RestorePhase::Failed, 0);
         }
         copied.map_err(|it| format!("volume {}: {it}", volume.name))
     }

@@ -1,7 +1,7 @@
 //! The requests of a restore. They go to this daemon's own API, so they pass the checks and the audit that a client's do.
 
 use crate::{Api, ApiError, Peer};
-use api_types::starling::RETIRED_LABEL;
+use api_types::starling::{RETIRED_LABEL, VolumeReinstated};
 use api_types::volume_backup::Progress;
 use futures_util::StreamExt;
 use http::{Method, Request, StatusCode, header};
@@ -155,13 +155,13 @@ impl OwnApi {
         self.send(Method::POST, path).await.map(drop)
     }
 
-    /// No task has the volume, so its claim may be taken from a lost node. Returns the warnings.
+    /// No task has the volume, so its claim may be taken from a lost node.
     pub(super) async fn switch(
         &self,
         volume: &RestoredVolume,
         node: &NodeId,
         copy: &str,
-    ) -> Result<Vec<String>, ApiError> {
+    ) -> Result<VolumeReinstated, ApiError> {
         let name = &volume.name;
         let path = match copy == name {
             true => format!("/swarm/claims/{name}?node={node}"),
@@ -174,8 +174,6 @@ impl OwnApi {
             .collect()
             .await
             .map_err(broken)?;
-        let answer: api_types::starling::VolumeReinstated =
-            api_types::from_json(&text.to_bytes()).unwrap_or_default();
-        Ok(answer.warnings)
+        Ok(api_types::from_json(&text.to_bytes()).unwrap_or_default())
     }
 }

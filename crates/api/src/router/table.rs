@@ -141,6 +141,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/volumes/{name}/export" "volume.export" Read  Volume Tunnel |call, name| volume_archives::export(call, name).await;
     POST   "/volumes/{name}/import" "volume.import" Write Volume Tunnel |call, name| volume_archives::import(call, name).await;
     POST   "/volumes/{name}/reinstate" "volume.reinstate" Write Volume Tunnel |call, name| reinstate::reinstate(call, name).await;
+    POST   "/volumes/{name}/switch" "volume.switch" Write Volume Client |call, name| stack_restore::switch(call, name).await;
     POST   "/volumes/{name}/directory" "volume.import_directory" Write Volume Tunnel |call, name| path::import(call, name).await;
     PUT    "/volumes/{name}/path" "volume.put_path"      Write Volume Tunnel |call, name| path::put(call, name).await;
     GET    "/volumes/{name}"      "volume.inspect"       Read  Volume Client |call, name| volumes::inspect(call, name).await;

@@ -8,27 +8,34 @@ use crate::router::Call;
 use crate::{Api, ApiError};
 use api_types::stack_restore as sent;
 use http::{Response, StatusCode};
-use model::Timestamp;
-use model::control::{Found, Query};
+use model::control::{Found, Query, Selector};
 use model::stack::{RestoredVolume, Stack, StackAction, StackRestore};
+use model::validate::is_volume_name;
 use model::volume::moves::retired_name;
+use model::{Feature, Timestamp};
 
 /// The hexadecimal digits of a backup's full ID.
 const ID_DIGITS: usize = 64;
+
+fn is_full_id(text: &str) -> bool {
+    text.len() == ID_DIGITS && text.bytes().all(|it| it.is_ascii_hexdigit())
+}
 
 fn conflict(text: String) -> ApiError {
     ApiError::new(StatusCode::CONFLICT, text)
 }
 
-fn shown(restore: &StackRestore) -> Response<Body> {
+fn shown(stack: &str, restore: &StackRestore) -> Response<Body> {
     let volume = |it: &RestoredVolume| sent::StackRestoreVolume {
         name: it.name.clone(),
         bytes: it.bytes,
         total: it.total,
         is_copied: it.is_copied,
         is_switched: it.is_switched,
+        retired: it.retired.clone(),
     };
     json(&sent::StackRestore {
+        stack: stack.into(),
         number: restore.number,
         at: restore.at.map(timestamp),
         phase: restore.phase.name().into(),
@@ -50,7 +57,10 @@ fn last<'a>(stack: &'a Stack, name: &str) -> Result<&'a StackRestore, ApiError> 
 /// Route `stack.inspect_restore`: Returns the open or the last restore of a stack.
 /// - Response 200 (`stack_restore::StackRestore`)
 pub(crate) async fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
-    Ok(shown(last(&stacks::find(&call.api, name).await?.0, name)?))
+    Ok(shown(
+        name,
+        last(&stacks::find(&call.api, name).await?.0, name)?,
+    ))
 }
 
 fn planned(
@@ -62,7 +72,7 @@ fn planned(
 ) -> Result<StackRestore, ApiError> {
     let mut volumes = Vec::new();
     for (name, source) in request.backups {
-        if source.len() != ID_DIGITS || !source.bytes().all(|it| it.is_ascii_hexdigit()) {
+        if !is_full_id(&source) {
             return Err(ApiError::bad_request("name each backup by its full ID"));
         }
         let claim = copies::claim_of(found, &name);
@@ -86,17 +96,23 @@ fn planned(
     if volumes.is_empty() {
         return Err(ApiError::bad_request("name at least one volume in Backups"));
     }
-    let (number, step) = stack
-        .restore
-        .as_ref()
-        .map_or((0, 0), |it| (it.number, it.step));
-    Ok(StackRestore {
+    Ok(following(
+        stack,
+        Timestamp(request.at.unix_nanos()),
+        volumes,
+    ))
+}
+
+/// The restore that follows the stack's last one.
+fn following(stack: &Stack, at: Timestamp, volumes: Vec<RestoredVolume>) -> StackRestore {
+    let (number, step) = (stack.restore.as_ref()).map_or((0, 0), |it| (it.number, it.step));
+    StackRestore {
         number: number + 1,
         step,
-        at: Some(Timestamp(request.at.unix_nanos())),
+        at: Some(at),
         volumes,
         ..StackRestore::default()
-    })
+    }
 }
 
 fn undone(last: &StackRestore, found: &Found, force: bool) -> Result<StackRestore, ApiError> {
@@ -146,7 +162,7 @@ pub(crate) async fn begin(call: Call, name: &str) -> Result<Response<Body>, ApiE
         )?,
     };
     if stack.open_restore() == Some(&next) {
-        return Ok(shown(&next));
+        return Ok(shown(name, &next));
     }
     if is_dry_run {
         let step = next.step + 1;
@@ -158,5 +174,46 @@ pub(crate) async fn begin(call: Call, name: &str) -> Result<Response<Body>, ApiE
     } else {
         record(api, name, stack.number(), &mut next).await?;
     }
-    Ok(shown(&next))
+    Ok(shown(name, &next))
+}
+
+/// Route `volume.switch`: Begins a restore that stops the services of a claimed volume, gives it an old copy, and starts them.
+/// The swarm carries it out, and `/stacks/{name}/restore` of the answer's stack shows it.
+/// - Query `copy` (`Required<String>`): The name of the copy on its node.
+/// - Query `node` (`Required<String>`): That node.
+/// - Query `backup` (`String`): The full ID of the backup that the copy was restored from.
+/// - Response 200 (`stack_restore::StackRestore`)
+/// - Response 501 (`ErrorResponse`): A manager is too old for it, or is held.
+pub(crate) async fn switch(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    let (api, copy, backup) = (&call.api, call.query.get("copy"), call.query.get("backup"));
+    if !is_volume_name(volume)
+        || !is_volume_name(copy)
+        || !(backup.is_empty() || is_full_id(backup))
+    {
+        return Err(ApiError::bad_request(
+            "name a volume, its old copy, and a backup only by its full ID",
+        ));
+    }
+    let nodes = api.swarm.query(Query::Nodes(Selector::All)).await?.nodes;
+    let needed = Feature::ChosenCopies.since().features();
+    if (nodes.iter()).any(|it| it.node.manager.is_some() && !it.node.features().has_all(needed)) {
+        let text = format!("{} needs newer managers", Feature::ChosenCopies.name());
+        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, text));
+    }
+    let node = super::nodes::find(api, call.query.get("node")).await?.node;
+    let found = api.swarm.query(Query::Claims).await?;
+    let claim = copies::claim_of(&found, volume);
+    let claim =
+        claim.ok_or_else(|| ApiError::not_found(format!("volume {volume} has no claim")))?;
+    let chosen = RestoredVolume {
+        to: node.id.clone(),
+        is_copied: true,
+        is_chosen: true,
+        ..RestoredVolume::new(volume.into(), backup.into(), copy.into(), &claim.node)
+    };
+    let name = StackRestore::owner_for(volume);
+    let stack = stacks::find(api, &name).await?.0;
+    let mut next = following(&stack, Timestamp(api.host.now()), vec![chosen]);
+    record(api, &name, stack.number(), &mut next).await?;
+    Ok(shown(&name, &next))
 }

@@ -14,6 +14,8 @@ go_json! {
 
     /// A restore of a stack's volumes.
     pub struct StackRestore {
+        /// The stack that has it.
+        stack: String = "Stack" omitempty,
         /// From 1. An undo is a restore of its own.
         number: u64 = "Number",
         /// The time to which it goes back; absent in an undo.
@@ -43,6 +45,8 @@ go_json! {
         total: u64 = "Total",
         is_copied: bool = "Copied",
         is_switched: bool = "Switched",
+        /// After `volume use`, the new name of the volume that had the name on the copy's host.
+        retired: String = "Retired" omitempty,
     }
 
     /// The body of `POST /stacks/{name}/copy`.

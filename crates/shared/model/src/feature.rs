@@ -135,6 +135,7 @@ features! {
     AutoEncryption:   "encryption that begins with a public address", V0_8, Managers;
     ClosedClones:     "the tasks of a closed clone",          V0_8, OwnNode;
     EarlierRestores:  "the undo of a restore before the last", V0_8, Managers;
+    ChosenCopies:     "the switch of one volume by the swarm", V0_8, Managers;
     HostRoutes:       "the routes that hosts report",         V0_8, Managers;
 }
 

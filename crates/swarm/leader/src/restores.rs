@@ -12,6 +12,8 @@ use std::time::Duration;
 const RELOCATE_AFTER: Duration = Duration::from_secs(20);
 /// How long the switch waits for backups in progress. One that ends later is not followed by the restore's record.
 const BACKUP_WAIT: Duration = Duration::from_secs(10);
+/// How long a chosen copy may be missing from the reports of its node, as a backup is that was just restored.
+const REPORT_WAIT: Duration = Duration::from_secs(30);
 /// The most nodes that are tried for that. Each takes a request for each volume.
 const MAX_CANDIDATES: usize = 50;
 
@@ -28,7 +30,7 @@ pub struct Facts {
 pub enum Step {
     /// The restore has changed, and only has to be written.
     Record,
-    /// Its tasks are ending.
+    /// Its tasks are ending, or a report is on its way.
     AwaitTasks,
     /// This is its obstacle.
     Wait(String),
@@ -122,7 +124,7 @@ impl Facts {
     }
 
     /// The volume as `node` has last reported it.
-    fn reported(&self, node: &NodeId, volume: &str) -> Option<&VolumeCopy> {
+    pub fn reported(&self, node: &NodeId, volume: &str) -> Option<&VolumeCopy> {
         self.node(node)?
             .copies
             .list
@@ -239,6 +241,29 @@ fn switch(
 
 /// Chooses the next step, and makes the changes that need none.
 pub fn next(restore: &mut StackRestore, facts: &Facts) -> Step {
+    if !restore.is_of_chosen_copy() || restore.is_cancelled {
+        return advance(restore, facts);
+    }
+    // From the report on, a copy that is missing has been renamed.
+    let RestoredVolume { name, to, copy, .. } = restore.volumes[0].clone();
+    if restore.phase == RestorePhase::Copying && facts.reported(&to, &copy).is_none() {
+        return match facts.now.since(restore.since) < REPORT_WAIT {
+            true => Step::AwaitTasks,
+            false => fail(restore, format!("its node does not report the copy {copy}")),
+        };
+    }
+    match advance(restore, facts) {
+        Step::Wait(why) => fail(restore, why),
+        Step::Relocate(_) => fail(restore, "the node of the copy is down".into()),
+        _ if !restore.volumes[0].is_copied => fail(
+            restore,
+            format!("volume {name} has gone to another node meanwhile"),
+        ),
+        step => step,
+    }
+}
+
+fn advance(restore: &mut StackRestore, facts: &Facts) -> Step {
     if restore.is_cancelled {
         return cancel(restore);
     }

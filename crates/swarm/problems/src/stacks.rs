@@ -84,7 +84,7 @@ fn abandoned(view: &Store, stack: &Stack) -> Option<Problem> {
         stack
             .restore
             .as_ref()
-            .filter(|it| !it.is_open() && it.may_be_mixed())?,
+            .filter(|it| !it.is_open() && it.may_be_mixed() && !it.is_of_chosen_copy())?,
     );
     let mut services = restore
         .stopped

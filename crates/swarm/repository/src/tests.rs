@@ -378,7 +378,7 @@ async fn a_file_with_the_bytes_of_an_empty_directory_is_restored() {
 #[tokio::test]
 async fn a_backup_is_read_only_if_its_files_fit_without_their_holes_and_links() {
     const DATA: u64 = 100_000;
-    let place = Place::new();
+    let place = Fixture::new();
     place.write("rows", "x".repeat(DATA as usize));
     fs::hard_link(place.volume.join("rows"), place.volume.join("link")).unwrap();
     let sparse = fs::File::create(place.volume.join("sparse")).unwrap();

@@ -67,6 +67,11 @@ pub struct RestoredVolume {
     pub is_switched: bool,
     /// Whether `from` was lost when the restore began, and the user has confirmed that it is off.
     pub is_forced: bool,
+    /// Whether the user has chosen `copy`, which exists already. It is neither made nor deleted, and `source` is empty unless
+    /// it has a backup's files.
+    pub is_chosen: bool,
+    /// The name that the volume on `to` has got at the switch; empty if there was none, or it is unknown.
+    pub retired: String,
 }
 
 /// How far a restore has come.
@@ -102,6 +107,8 @@ impl RestoredVolume {
             replaces: String::new(),
             is_switched: false,
             is_forced: false,
+            is_chosen: false,
+            retired: String::new(),
         }
     }
 }
@@ -120,6 +127,18 @@ impl RestorePhase {
 }
 
 impl StackRestore {
+    /// The name of the stack without services that has the restores of `volume use`.
+    pub fn owner_for(volume: &str) -> String {
+        let name = format!("volume.{volume}");
+        name.chars().take(crate::validate::MAX_NAME_LEN).collect()
+    }
+
+    /// Whether it switches one volume to a [chosen](RestoredVolume::is_chosen) copy. That mixes no volumes, so it fails
+    /// where another restore would wait, and its services start again.
+    pub fn is_of_chosen_copy(&self) -> bool {
+        matches!(&self.volumes[..], [only] if only.is_chosen)
+    }
+
     /// Whether it has yet to end.
     pub fn is_open(&self) -> bool {
         !matches!(self.phase, RestorePhase::Succeeded | RestorePhase::Failed)

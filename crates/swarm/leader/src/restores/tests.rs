@@ -203,3 +203,35 @@ fn an_undo_takes_the_copy_of_a_standby_only_if_the_data_itself_is_gone() {
     );
     assert_eq!(source(None), Ok("old.standby".into()));
 }
+
+#[test]
+fn the_switch_to_a_chosen_copy_fails_where_a_restore_would_wait_or_copy() {
+    let chosen = |phase| {
+        let mut open = restore(phase);
+        open.volumes[0].is_chosen = true;
+        open
+    };
+    let copies = [("data", "old"), ("copy", "other")];
+    let on = |id, state| facts(vec![node(id, state, &copies)], "old");
+    let mut open = chosen(RestorePhase::Copying);
+    let mut unreported = facts(vec![node("a", NodeState::Ready, &copies[..1])], "old");
+    assert_eq!(next(&mut open, &unreported), Step::AwaitTasks);
+    let steps = [(); 3].map(|()| next(&mut open, &on("a", NodeState::Ready)));
+    assert!(
+        matches!(&steps[2], Step::Switch { copy, .. } if copy == "copy"),
+        "{steps:?}"
+    );
+    unreported.now = unreported.now + REPORT_WAIT;
+    for (phase, facts) in [
+        (RestorePhase::Copying, unreported),
+        (RestorePhase::Stopping, on("a", NodeState::Down)),
+        (RestorePhase::Switching, on("a", NodeState::Down)),
+        (RestorePhase::Switching, on("b", NodeState::Ready)),
+    ] {
+        let mut open = chosen(phase);
+        assert_eq!(
+            (next(&mut open, &facts), open.phase),
+            (Step::Record, RestorePhase::Failed)
+        );
+    }
+}

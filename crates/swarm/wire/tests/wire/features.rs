@@ -25,6 +25,7 @@ fn evidence(feature: Feature) -> &'static str {
         BucketVersions => "BackupTarget.keeps_versions ",
         AutoEncryption | ClosedClones => "UpdateConfig.is_order_unset ",
         EarlierRestores => "StackRestore.earlier ",
+        ChosenCopies => "RestoredVolume.is_chosen ",
         HostRoutes => "NodeDescription.routes ",
     }
 }

@@ -3,6 +3,7 @@
 use super::switch::await_tasks;
 use crate::volume::moves::bytes_of;
 use api_types::stack_restore::{StackRestore, StackRestoreRequest};
+use api_types::starling::VolumeReinstated;
 use client::{DRY_RUN, Error, Query, Result};
 use console::progress_lines::ProgressLines;
 use console::session::{Session, object};
@@ -42,6 +43,34 @@ pub(super) async fn restore(
 ) -> Result<()> {
     let begun = send(session, stack, query, Some(request)).await?;
     follow_restore(session, stack, begun.number).await
+}
+
+/// Lets the swarm stop the services of a volume, give it the copy in `query`, and start them. Returns `None` if the swarm
+/// cannot do that, and has changed nothing.
+pub(super) async fn switch(
+    session: &mut Session,
+    volume: &str,
+    query: Query<'_>,
+) -> Result<Option<VolumeReinstated>> {
+    let path = object("/volumes", volume, "/switch")?;
+    let begun: StackRestore = match session.client.post_json(&path, query, None::<&()>).await {
+        Err(Error::Api {
+            status: 404 | 501, ..
+        }) => return Ok(None),
+        answer => answer?,
+    };
+    let mut end = follow(session, &begun.stack, begun.number).await?;
+    if end.phase != "succeeded" || end.number != begun.number {
+        return Err(Error::Failed(format!(
+            "the switch has failed, and the services are started: {}; see 'starling volume copies {volume}'",
+            notation::text::printable(&end.obstacle)
+        )));
+    }
+    Ok(Some(VolumeReinstated {
+        retired: end.volumes.pop().map(|it| it.retired).unwrap_or_default(),
+        warnings: end.warnings,
+        ..VolumeReinstated::default()
+    }))
 }
 
 /// Gives the volumes of a stack the data that its last restore has replaced.

@@ -1,4 +1,4 @@
-//! The services of a volume whose data is switched: finding, stopping and starting them.
+//! The services of a volume whose data is switched: finding them, and stopping and starting them in a swarm under a hold.
 
 use super::inventory::Inventory;
 use crate::service::running::{set_stopped, stopped};

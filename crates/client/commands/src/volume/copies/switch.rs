@@ -2,7 +2,7 @@
 
 use super::inventory::{BACKUP, Entry, Inventory, Kind, LOCAL, RETIRED, retired_id};
 use super::plan::{self, Operation, UsePlan, VolumeHost, refusal};
-use super::{add_backups, read_copies, services};
+use super::{add_backups, by_swarm, read_copies, services};
 use crate::service::progress::wait_for_all;
 use crate::volume::{backup, claim, moves, standbys};
 use api_types::service::Service;
@@ -255,7 +255,7 @@ pub(super) async fn reinstate(
     session.client.post_json(&path, &query, None::<&()>).await
 }
 
-/// Carries out the plan. Returns the result if the client has switched the data itself, and `None` after a move or a
+/// Carries out the plan. Returns the result of a switch of the data, and `None` after a move or a
 /// failover, or if the volume keeps its data.
 async fn carry_out(
     session: &mut Session,
@@ -313,6 +313,21 @@ async fn carry_out(
         Operation::Restore { id } => Some(id.as_str()),
         _ => None,
     };
+    if !plan.to_stop().is_empty() {
+        let copy = retired.as_ref().unwrap_or(&volume);
+        let query = [
+            ("copy", copy.as_str()),
+            ("node", &place.node),
+            ("backup", backup.unwrap_or("")),
+        ];
+        if let Some(switched) = by_swarm::switch(session, &volume, &query).await? {
+            let claimed_on = place.host.clone();
+            return Ok(Some(VolumeReinstated {
+                claimed_on,
+                ..switched
+            }));
+        }
+    }
     let switch = async |session: &mut Session| match &retired {
         Some(name) => reinstate(session, args, (name.as_str(), backup), place, false).await,
         None => {

@@ -134,17 +134,17 @@ fn removed() -> BoxedStrategy<Box<model::stack::RemovedStack>> {
 fn restore() -> BoxedStrategy<Box<model::stack::StackRestore>> {
     use model::stack::RestorePhase::*;
     let volume = (
-        [text(), text(), text(), text()],
+        [text(), text(), text(), text(), text()],
         id(),
         id(),
-        any::<([u64; 2], [bool; 3], [i64; 2])>(),
+        any::<([u64; 2], [bool; 4], [i64; 2])>(),
     )
         .prop_map(
             |(
-                [name, source, copy, replaces],
+                [name, source, copy, replaces, retired],
                 from,
                 to,
-                ([bytes, total], [is_copied, is_switched, is_forced], times),
+                ([bytes, total], [is_copied, is_switched, is_forced, is_chosen], times),
             )| model::stack::RestoredVolume {
                 name,
                 source,
@@ -157,6 +157,8 @@ fn restore() -> BoxedStrategy<Box<model::stack::StackRestore>> {
                 replaces,
                 is_switched,
                 is_forced,
+                is_chosen,
+                retired,
                 source_until: model::Timestamp(times[0]),
                 replaced_at: model::Timestamp(times[1]),
             },
