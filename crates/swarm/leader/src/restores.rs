@@ -59,7 +59,7 @@ fn old_copy<'a>(found: &'a Found, volume: &str, mark: &str) -> Option<(&'a Node,
     copies(found).find(|(_, it)| it.volume == volume && it.mark == mark)
 }
 
-/// The undo of a restore that has ended. If the replaced data itself is out of reach, it takes the copy of a former standby.
+/// The undo of a restore that has ended. If the replaced data itself is gone, it takes the copy of the standby that was in step.
 ///
 /// # Errors
 /// If there is nothing to undo, or no node that is ready has the data.
@@ -68,19 +68,25 @@ pub fn undo(last: &StackRestore, found: &Found) -> Result<StackRestore, String> 
     if undo.volumes.is_empty() {
         return Err("the last restore has changed no volume, so there is nothing to undo: 'starling volume copies' lists the data that earlier ones have replaced".into());
     }
-    let is_ready = |(node, _): &(&Node, &VolumeCopy)| node.status.state == NodeState::Ready;
-    for RestoredVolume { name, source, .. } in &mut undo.volumes {
-        let own = old_copy(found, name, source);
-        let mut of_standbys =
-            copies(found).filter(|(_, it)| it.volume == *name && it.source() == Some(source));
-        // A standby may lack the last writes, so a host that may come back is waited for.
-        let why = match own.or_else(|| of_standbys.find(is_ready)) {
-            Some(copy) if is_ready(&copy) => {
-                source.clone_from(&copy.1.mark);
+    for (volume, replaced) in undo.volumes.iter_mut().zip(last.replaced()) {
+        let name = &replaced.name;
+        let own = old_copy(found, name, &replaced.replaces);
+        // Earlier standbys have left copies with the same mark.
+        let of_standby = || {
+            copies(found).find(|(_, it)| {
+                it.name == replaced.standby && it.source() == Some(&replaced.replaces)
+            })
+        };
+        let why = match own.or_else(of_standby) {
+            Some((node, copy)) if node.status.state == NodeState::Ready => {
+                if own.is_none() {
+                    (volume.source, volume.copy) = (copy.mark.clone(), copy.name.clone());
+                    (volume.to, volume.is_chosen) = (node.id.clone(), true);
+                }
                 continue;
             }
             Some((node, _)) => format!("is on {}, which is not ready", node.hostname()),
-            None => "is on no node that is ready".into(),
+            None => "no longer exists".into(),
         };
         return Err(format!(
             "the former data of volume {name} {why}: see 'starling volume copies {name}', or restore a time before the last restore"
@@ -202,7 +208,7 @@ fn switch(
         };
         facts.awaited(name, node).or(Some(switch))
     };
-    if is_undo {
+    if is_undo && !volume.is_chosen {
         if let Some((node, copy)) = old_copy(&facts.found, name, &volume.source) {
             if copy.name == *name && claim.mark.as_str() == volume.source {
                 return None;
@@ -220,7 +226,11 @@ fn switch(
         return step(&volume.to, &volume.copy);
     }
     // A former leader may have lost the answer to the switch, or stopped between the node's rename and the claim.
-    let node = if is_undo { &claim.node } else { &volume.to };
+    let node = if is_undo && !volume.is_chosen {
+        &claim.node
+    } else {
+        &volume.to
+    };
     let is_new = |mark: &str| mark != volume.replaces;
     match facts.reported(node, name) {
         Some(it)

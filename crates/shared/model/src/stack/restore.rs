@@ -67,11 +67,13 @@ pub struct RestoredVolume {
     pub is_switched: bool,
     /// Whether `from` was lost when the restore began, and the user has confirmed that it is off.
     pub is_forced: bool,
-    /// Whether the user has chosen `copy`, which exists already. It is neither made nor deleted, and `source` is empty unless
-    /// it has a backup's files.
+    /// Whether `copy` on `to` was chosen, and exists already. It is neither made nor deleted. For `volume use`, `source` is
+    /// empty unless it has a backup's files.
     pub is_chosen: bool,
     /// The name that the volume on `to` has got at the switch; empty if there was none, or it is unknown.
     pub retired: String,
+    /// The name of the copy of a standby that had every write of the replaced data; empty if none had. Written by the leader.
+    pub standby: String,
 }
 
 /// How far a restore has come.
@@ -109,6 +111,7 @@ impl RestoredVolume {
             is_forced: false,
             is_chosen: false,
             retired: String::new(),
+            standby: String::new(),
         }
     }
 }
@@ -136,7 +139,7 @@ impl StackRestore {
     /// Whether it switches one volume to a [chosen](RestoredVolume::is_chosen) copy. That mixes no volumes, so it fails
     /// where another restore would wait, and its services start again.
     pub fn is_of_chosen_copy(&self) -> bool {
-        matches!(&self.volumes[..], [only] if only.is_chosen)
+        self.at.is_some() && matches!(&self.volumes[..], [only] if only.is_chosen)
     }
 
     /// Whether it has yet to end.

@@ -185,23 +185,27 @@ fn a_forced_restore_leaves_its_lost_node_without_waiting_for_its_tasks() {
 }
 
 #[test]
-fn an_undo_takes_the_copy_of_a_standby_only_if_the_data_itself_is_gone() {
-    let source = |own: Option<NodeState>| {
-        let mut nodes = vec![node("b", NodeState::Ready, &[("copy", "old.standby")])];
+fn an_undo_takes_the_copy_of_the_standby_in_step_only_if_the_data_itself_is_gone() {
+    let taken = |own: Option<NodeState>, standby: &str| {
+        let of_standbys = [("earlier", "old.standby"), ("last", "old.standby")];
+        let mut nodes = vec![node("b", NodeState::Ready, &of_standbys)];
         nodes.extend(own.map(|state| node("a", state, &[("former", "old")])));
-        let undo = super::undo(
-            &restore(RestorePhase::Switching),
-            &facts(nodes, "new").found,
-        );
-        undo.map(|it| it.volumes[0].source.clone())
+        let (mut last, facts) = (restore(RestorePhase::Switching), facts(nodes, "new"));
+        last.volumes[0].standby = standby.into();
+        let mut undo = super::undo(&last, &facts.found)?;
+        match [(); 3].map(|()| next(&mut undo, &facts)) {
+            [.., Step::Switch { copy, .. }] => Ok(copy),
+            steps => Err(format!("{steps:?}")),
+        }
     };
-    assert_eq!(source(Some(NodeState::Ready)), Ok("old".into()));
+    assert_eq!(taken(Some(NodeState::Ready), "last"), Ok("former".into()));
     assert!(
-        source(Some(NodeState::Down))
+        taken(Some(NodeState::Down), "last")
             .unwrap_err()
             .contains("is not ready")
     );
-    assert_eq!(source(None), Ok("old.standby".into()));
+    assert_eq!(taken(None, "last"), Ok("last".into()));
+    assert!(taken(None, "").unwrap_err().contains("no longer exists"));
 }
 
 #[test]

@@ -16,7 +16,7 @@ messages! {
     RemovedStack = pb::RemovedStack { options: OmitDefault, volumes }
     StackOptions = pb::StackOptions { protect, spread, backup_every, absolute_volumes, traefik_routes, upload, omit, https, accepted }
     StackRestore = pb::StackRestore { number, step, at, phase, since, obstacle, is_cancelled, volumes, stopped, began_mixed, warnings, earlier }
-    RestoredVolume = pb::RestoredVolume { name, source, from, to, copy, bytes, total, is_copied, replaces, is_switched, source_until, replaced_at, is_forced, is_chosen, retired }
+    RestoredVolume = pb::RestoredVolume { name, source, from, to, copy, bytes, total, is_copied, replaces, is_switched, source_until, replaced_at, is_forced, is_chosen, retired, standby }
     StackRevision = pb::StackRevision {
         number, index, created_at, user, cause, restores, timeout, outcome, since, failure, services, source: OmitDefault,
     }

@@ -5,7 +5,8 @@ use crate::requests::services::with_host_name;
 use crate::requests::{Rejected, RequestContext, in_sequence, invalid, precondition};
 use model::service::RevisionCause;
 use model::stack::{MAX_RESTORED_VOLUMES, RestorePhase, Stack, StackRestore, StackStep};
-use model::{Change, Feature, Mode, NodeState, Service, ServiceSpec};
+use model::volume::moves::retired_name;
+use model::{Change, Claim, Feature, Mode, NodeState, Service, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{MAX_EMPTY_SLOTS, Store};
@@ -87,7 +88,9 @@ fn start(view: &Store, restore: &StackRestore) -> Vec<Change> {
 fn ensure_undo_fits(view: &Store, undo: &StackRestore) -> Result<(), Rejected> {
     let hosts = BTreeMap::from_iter(undo.volumes.iter().filter_map(|volume| {
         let mut copies = view.copies_of(&volume.name).into_iter();
-        let (node, _) = copies.find(|(_, copy)| copy.mark == volume.source)?;
+        let (node, _) = copies.find(|(_, copy)| {
+            copy.mark == volume.source && (!volume.is_chosen || copy.name == volume.copy)
+        })?;
         Some((&volume.name, node))
     }));
     let mut checked = BTreeSet::new();
@@ -149,6 +152,13 @@ fn settle_lost_hosts(view: &Store, name: &str, restore: &mut StackRestore) -> Re
     }
 }
 
+/// The name that the copy of a standby with every write gets when it is retired.
+fn copy_in_step(claim: &Claim) -> Option<String> {
+    let state = claim.standbys.as_ref().filter(|it| it.policy.each_write)?;
+    let member = state.members.iter().find(|it| state.lists(it))?;
+    Some(retired_name(&claim.volume, member.id.as_str()))
+}
+
 pub(super) fn write(
     context: &RequestContext<'_>,
     stack: &Stack,
@@ -192,6 +202,18 @@ pub(super) fn write(
         match next.at {
             Some(_) => settle_lost_hosts(view, name, &mut next)?,
             None => ensure_undo_fits(view, &next)?,
+        }
+    }
+    for volume in next
+        .volumes
+        .iter_mut()
+        .filter(|_| view.has(Feature::EarlierRestores))
+    {
+        let claim = view
+            .claim(&volume.name)
+            .filter(|it| it.mark.as_str() == volume.replaces);
+        if let Some(claim) = claim {
+            volume.standby = copy_in_step(claim).unwrap_or_default();
         }
     }
     // A restore that ends without a switch must not displace the one that can be undone.

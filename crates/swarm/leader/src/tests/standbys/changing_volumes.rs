@@ -207,3 +207,32 @@ fn only_the_loss_of_its_own_host_concerns_a_service_that_is_starting() {
         "a"
     );
 }
+
+#[test]
+fn a_restore_records_which_standby_had_the_data_that_it_replaces() {
+    let mut s = shop(&[sync("db", "data")]);
+    let format = model::feature::Release::CURRENT.format();
+    s.h.write(vec![Change::RaiseFormat { format }]);
+    let volume = RestoredVolume {
+        replaces: s.claim().mark.to_string(),
+        ..RestoredVolume::new("data".into(), "id".into(), "copy".into(), &"a".into())
+    };
+    let restore = StackRestore {
+        number: 1,
+        step: 1,
+        at: Some(s.h.now),
+        phase: RestorePhase::Switching,
+        volumes: vec![volume],
+        ..StackRestore::default()
+    };
+    let (name, action) = ("shop".into(), StackAction::Restore(Box::new(restore)));
+    s.h.execute(Write::Stack(StackWrite {
+        name,
+        after: 1,
+        action,
+    }))
+    .unwrap();
+    let stored = s.h.store.stack("shop").unwrap().open_restore().unwrap();
+    let standby = model::volume::moves::retired_name("data", s.state().members[0].id.as_str());
+    assert_eq!(stored.volumes[0].standby, standby);
+}

@@ -134,14 +134,14 @@ fn removed() -> BoxedStrategy<Box<model::stack::RemovedStack>> {
 fn restore() -> BoxedStrategy<Box<model::stack::StackRestore>> {
     use model::stack::RestorePhase::*;
     let volume = (
-        [text(), text(), text(), text(), text()],
+        [text(), text(), text(), text(), text(), text()],
         id(),
         id(),
         any::<([u64; 2], [bool; 4], [i64; 2])>(),
     )
         .prop_map(
             |(
-                [name, source, copy, replaces, retired],
+                [name, source, copy, replaces, retired, standby],
                 from,
                 to,
                 ([bytes, total], [is_copied, is_switched, is_forced, is_chosen], times),
@@ -159,6 +159,7 @@ fn restore() -> BoxedStrategy<Box<model::stack::StackRestore>> {
                 is_forced,
                 is_chosen,
                 retired,
+                standby,
                 source_until: model::Timestamp(times[0]),
                 replaced_at: model::Timestamp(times[1]),
             },
