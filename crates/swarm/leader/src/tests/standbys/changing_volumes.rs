@@ -236,3 +236,17 @@ fn a_restore_records_which_standby_had_the_data_that_it_replaces() {
     let standby = model::volume::moves::retired_name("data", s.state().members[0].id.as_str());
     assert_eq!(stored.volumes[0].standby, standby);
 }
+
+#[test]
+fn a_volume_that_had_files_before_its_claim_is_never_replaced_by_an_empty_one() {
+    let mut s = shop(&[sync("db", "data")]);
+    s.h.has_volumes("a", &[("data", "shop", false), ("wal", "", false)]);
+    s.h.agents.get_mut("a").unwrap().missing_image = Some("next");
+    s.stack(&[changed(&sync("db", "data wal"), |it| {
+        it.container.image = "next".into()
+    })]);
+    let wal = |s: &Swarm| s.h.store.claim("wal").unwrap().clone();
+    assert_eq!(wal(&s).state, ClaimState::New);
+    s.lose("a", 60);
+    assert_eq!((s.claim().node.as_str(), wal(&s).node.as_str()), ("b", "a"));
+}

@@ -26,6 +26,12 @@ fn is_left_by(claim: &Claim, failover: &Failover) -> bool {
         && claim.allows(Intent::Change)
 }
 
+/// A volume that had files before its claim, as from `compose up`, is new to the swarm too.
+fn is_unused(view: &Store, claim: &Claim) -> bool {
+    let named = (view.node(&claim.node)).and_then(|it| it.copies.named.as_ref());
+    claim.state == ClaimState::New && !named.is_some_and(|it| it.has_data(&claim.volume))
+}
+
 /// The claims that belong on one host: those of each stack that shares a host, and of each other slot with standbys.
 fn ties<'a>(view: &'a Store, mounters: &[Mounter<'a>]) -> Vec<Vec<&'a Claim>> {
     let (mut all, mut of_stacks) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
@@ -55,8 +61,7 @@ pub(super) fn decide(
             continue;
         };
         let left = claims.iter().filter(|it| is_left_by(it, failover));
-        let (unused, used): (Vec<&&Claim>, Vec<_>) =
-            left.partition(|it| it.state == ClaimState::New);
+        let (unused, used): (Vec<&&Claim>, Vec<_>) = left.partition(|it| is_unused(view, it));
         for claim in &unused {
             if view.why_claim_must_stay(claim).is_none() && seen.insert(&claim.volume) {
                 let volume = claim.volume.clone();
