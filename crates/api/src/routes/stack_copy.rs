@@ -201,6 +201,10 @@ pub(crate) async fn start(call: Call, name: &str) -> Result<Response<Body>, ApiE
             services: specs.into_iter().map(created).collect(),
             ..StackDeploy::default()
         };
+        // A copy is never protected, also if a removed stack of its name was.
+        let mut api = api.clone();
+        Arc::make_mut(&mut api.actor).accepted =
+            vec![notation::conditions::Risk::Unprotected.name().into()];
         api.write(stacks::write(
             &request.name,
             copy.number(),

@@ -106,7 +106,7 @@ pub enum Risk {
     Unprotected,
     /// See [`Condition::SeveralWriters`].
     SeveralWriters,
-    /// A rollback gives a path another volume.
+    /// A rollback gives a path another volume, or goes back to a spec without protection.
     OtherVolumes,
 }
 

@@ -77,11 +77,16 @@ fn ensure_one_writer(old: &Service, new: &ServiceSpec) -> Result<(), Rejected> {
 }
 
 fn ensure_same_volumes(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), Rejected> {
-    match stack::switched_volume(old, new) {
+    let name = &new.name;
+    let switch = stack::switched_volume(old, new).map(|[path, was, is]| {
+        format!(
+            "switch {path} of service {name} from {was} to {is}, which lacks what was written since"
+        )
+    });
+    match switch.or_else(|| dropped(old, new).map(|it| format!("take {it} from {name}"))) {
         None => Ok(()),
-        Some([path, was, is]) => precondition(format!(
-            "this rollback would switch {path} of service {} from {was} to {is}, which lacks what was written since. Use Starling's 'service rollback' or 'stack rollback': --code-only keeps the present volumes, and --yes switches them",
-            new.name
+        Some(effect) => precondition(format!(
+            "this rollback would {effect}. Use Starling's 'service rollback' or 'stack rollback': --code-only keeps the present volumes and their protection, and --yes goes back whole"
         )),
     }
 }

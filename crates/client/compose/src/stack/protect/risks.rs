@@ -57,9 +57,10 @@ pub fn ask(stack: &mut Stack, project: &Project, options: &Options, facts: &Fact
                 losses.push(Loss::named(what, vec![risk.remedy], name));
             }
         }
-        // Only a running task shows this one, so `swarm what-if --strict` asks about it.
-        if is_accepted(Condition::Files) {
-            Condition::Files.add_to(&mut spec.labels);
+        // No file shows these. `swarm what-if --strict` asks about the first, and scaling about the second.
+        let unseen = [Condition::Files, Condition::SeveralWriters].into_iter();
+        for condition in unseen.filter(|it| is_accepted(*it)) {
+            condition.add_to(&mut spec.labels);
         }
         if options.mode.is_none() {
             keep_braces(spec, running);

@@ -136,3 +136,19 @@ fn a_rollback_switches_a_protected_volume_only_if_that_is_accepted() {
         assert_eq!(images(&h), "db=v1");
     }
 }
+
+#[test]
+fn a_rollback_ends_no_protection_unasked() {
+    let anonymous = changed(&db("db", "v1"), |it| it.container.mounts[0].source.clear());
+    for first in [anonymous, app("db", "v1")] {
+        let mut h = swarm_with(&[first]);
+        deploy(&mut h, &[db("db", "v2")], &[]);
+        let write = rollback_of(&h, "db");
+        needs(
+            &mut h,
+            Risk::OtherVolumes,
+            write,
+            "this rollback would take",
+        );
+    }
+}
