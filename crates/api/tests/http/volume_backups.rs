@@ -62,7 +62,7 @@ impl VolumeBackups for Fake {
     async fn repositories(&self, _: Location) -> Result<Vec<String>, Error> {
         Ok(vec![".images".into(), "data".into()])
     }
-    async fn list(&self, access: Access) -> Result<StoredBackups, Error> {
+    async fn list(&self, access: Access, _: bool) -> Result<StoredBackups, Error> {
         self.state().backups.opened.push(access.clone());
         let backup = StoredBackup {
             id: "ab12".into(),
@@ -85,7 +85,7 @@ impl VolumeBackups for Fake {
         read_data: bool,
         progress: OnProgress,
     ) -> Result<Findings, Error> {
-        VolumeBackups::list(self, access).await?;
+        VolumeBackups::list(self, access, true).await?;
         progress(Progress::default());
         Ok(Findings {
             damage: read_data.then(|| "damaged".into()),

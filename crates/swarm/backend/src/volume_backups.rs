@@ -70,8 +70,8 @@ pub trait VolumeBackups: Send + Sync + 'static {
     fn access(&self, destination: &Destination, name: &str) -> Access;
     /// The names of the repositories.
     async fn repositories(&self, location: Location) -> Result<Vec<String>, Error>;
-    /// A repository's backups.
-    async fn list(&self, access: Access) -> Result<StoredBackups, Error>;
+    /// A repository's backups. Unless `is_patient`, it gives up on a destination that fails within seconds.
+    async fn list(&self, access: Access, is_patient: bool) -> Result<StoredBackups, Error>;
     /// Checks a repository's structure, and with `read_data` all its data.
     async fn check(
         &self,

@@ -148,6 +148,14 @@ pub fn inventory(access: Access) -> BoxFuture<'static, Result<Inventory>> {
     Box::pin(run(access, Work::List, None, Arc::new(drop)))
 }
 
+/// As [`inventory`], for a person who waits and can ask again.
+///
+/// # Errors
+/// Within seconds if the destination fails.
+pub fn prompt_inventory(access: Access) -> BoxFuture<'static, Result<Inventory>> {
+    Box::pin(run(access, Work::ListPromptly, None, Arc::new(drop)))
+}
+
 /// As [`inventory`], but returns only the backups that are complete, and reports any damage. Like a backup, it also
 /// verifies the packs whose turn to be read back has come since the time `since`.
 ///

@@ -59,8 +59,7 @@ pub fn main() -> ExitCode {
     let _ = rustix::thread::set_name(c"starling-backup");
     let _ = std::fs::write("/proc/self/oom_score_adj", OOM_SCORE);
     let (access, work) = request.into_parts();
-    // Somebody waits for a list, and can ask again.
-    let is_patient = !matches!(work, Work::List);
+    let is_patient = !matches!(work, Work::ListPromptly);
     match Session::start(&socket, access, is_patient) {
         Ok(session) => session.end(run(session, work)),
         Err(error) => {
@@ -81,7 +80,7 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
             found.refreshed = tracked::refresh(session, &volume_fs::Server(server), &live)?;
         }
         Work::Confirm { live, id } => tracked::confirm(session, &live, &id)?,
-        Work::List => {
+        Work::List | Work::ListPromptly => {
             open::check_key(session)?;
             found = snapshots::all(session)?.inventory;
         }

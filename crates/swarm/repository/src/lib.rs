@@ -22,8 +22,8 @@ mod tests;
 
 pub use call::{
     back_up, check, check_share, confirm, examine, files, forget, hold, inventory, list,
-    make_backup, pass_over, read, read_entry, read_path, read_within, record_restore, refresh,
-    repair, search,
+    make_backup, pass_over, prompt_inventory, read, read_entry, read_path, read_within,
+    record_restore, refresh, repair, search,
 };
 pub use child::main;
 pub use retention::{expired, is_prune_due};

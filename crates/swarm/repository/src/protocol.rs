@@ -91,6 +91,8 @@ pub(crate) enum Work {
         path: String,
         as_tar: Option<bool>,
     },
+    /// As `List`, without patience for a destination that fails.
+    ListPromptly,
     /// Sends a whole backup, unless its files need more bytes than `room`.
     ReadWithin {
         id: String,

@@ -163,8 +163,12 @@ impl backend::VolumeBackups for Backups {
         names.map_err(|error| Error::Status(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
     }
 
-    async fn list(&self, access: Access) -> Result<StoredBackups, Error> {
-        let all = repository::inventory(access).await.map_err(refused)?;
+    async fn list(&self, access: Access, is_patient: bool) -> Result<StoredBackups, Error> {
+        let all = match is_patient {
+            true => repository::inventory(access),
+            false => repository::prompt_inventory(access),
+        };
+        let all = all.await.map_err(refused)?;
         Ok(StoredBackups {
             backups: all.backups.into_iter().map(shown).collect(),
             damaged: all.damaged,

@@ -24,7 +24,7 @@ pub(super) struct ChosenBackup {
 /// Chooses the backup that a restore with the same query would take.
 pub(super) async fn choose(call: &Call, volume: &str) -> Result<ChosenBackup, ApiError> {
     let (choice, access) = (Choice::of(call)?, read::access(&call.api, volume).await?);
-    let stored = backend(&call.api)?.list(access.clone()).await?;
+    let stored = backend(&call.api)?.list(access.clone(), false).await?;
     let owner = owner::of(&call.api, volume).await?;
     let (mut backup, mut warnings) = choice.among(&stored, &owner, volume)?;
     if call.query.flag("search") && !matches!(choice, Choice::Id(_)) {

@@ -155,7 +155,11 @@ impl Replacement {
             return Ok(Replacement::default());
         };
         let access = backend.access(destination, volume);
-        let all = match backend.list(access.clone()).await.map_err(ApiError::from) {
+        let all = match backend
+            .list(access.clone(), true)
+            .await
+            .map_err(ApiError::from)
+        {
             // A missing repository means that there are no backups, unless the volume is known to have one. In that case
             // the repository is in a directory that this host lacks, and the error is reported.
             Err(error)

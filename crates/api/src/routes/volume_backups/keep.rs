@@ -35,7 +35,7 @@ async fn named(call: &Call, volume: &str) -> Result<NamedBackups, ApiError> {
     read::check_name(volume)?;
     let (access, destination) = read::access_and_destination(api, volume).await?;
     admit_change(&destination)?;
-    let (stored, mut ids) = (backend(api)?.list(access.clone()).await?, Vec::new());
+    let (stored, mut ids) = (backend(api)?.list(access.clone(), true).await?, Vec::new());
     for start in starts {
         ids.push(
             match stored.damaged.iter().find(|id| id.starts_with(start)) {
@@ -93,7 +93,10 @@ pub(crate) async fn hold(
 pub(crate) async fn remove(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
     let NamedBackups { access, ids, last } = named(&call, volume).await?;
     // The repository is asked for the newest backup too, because the state has no last backup for a volume that is gone.
-    let stored = backend(&call.api)?.list(access.clone()).await?.backups;
+    let stored = backend(&call.api)?
+        .list(access.clone(), true)
+        .await?
+        .backups;
     let newest = super::owner::of(&call.api, volume)
         .await?
         .choose(&stored, None);

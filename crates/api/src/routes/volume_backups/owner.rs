@@ -60,7 +60,7 @@ pub(super) async fn refuse_foreign(api: &Api, destination: &Destination) -> Resu
         .filter(|it| is_volume_name(it))
         .take(MAX_SAMPLED)
     {
-        let listed = backend.list(backend.access(destination, name)).await;
+        let listed = backend.list(backend.access(destination, name), true).await;
         let newest = listed.ok().and_then(|mut it| it.backups.pop());
         if let Some(backup) = newest.filter(|it| !it.swarm.is_empty() && it.swarm != own) {
             return refuse(format!("the swarm {}", backup.swarm));

@@ -161,16 +161,23 @@ pub(super) async fn reader(call: &Call, volume: &str) -> Result<Option<Arc<Node>
 }
 
 /// A repository's backups, oldest first.
-pub(super) async fn stored(api: &Api, access: Access) -> Result<StoredBackups, ApiError> {
+pub(super) async fn stored(
+    api: &Api,
+    access: Access,
+    is_patient: bool,
+) -> Result<StoredBackups, ApiError> {
     let is_per_host = access.location.s3.is_none() && !has_no_swarm(api);
-    backend(api)?.list(access).await.map_err(|error| {
-        let mut error = ApiError::from(error);
-        if is_per_host && error.status == StatusCode::NOT_FOUND {
-            error.message +=
-                "; the destination is a directory, so another host may have it: use --node";
-        }
-        error
-    })
+    backend(api)?
+        .list(access, is_patient)
+        .await
+        .map_err(|error| {
+            let mut error = ApiError::from(error);
+            if is_per_host && error.status == StatusCode::NOT_FOUND {
+                error.message +=
+                    "; the destination is a directory, so another host may have it: use --node";
+            }
+            error
+        })
 }
 
 /// A backup without its labels.
@@ -221,7 +228,7 @@ pub(crate) async fn list_for_manager(mut call: Call) -> Result<Response<Body>, A
 }
 
 async fn list_here(call: &Call, access: Access) -> Result<Response<Body>, ApiError> {
-    let found = stored(&call.api, access).await?;
+    let found = stored(&call.api, access, false).await?;
     let damaged = found
         .damaged
         .into_iter()

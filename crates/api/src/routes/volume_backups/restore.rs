@@ -212,7 +212,7 @@ async fn restore_here(
     (choice, wanted): (Choice, Wanted),
     reporter: Reporter,
 ) -> Result<(), ApiError> {
-    let backups = read::stored(&call.api, access.clone()).await?;
+    let backups = read::stored(&call.api, access.clone(), true).await?;
     let (backup, mut warnings) = choice.among(&backups, &wanted.owner, &access.name)?;
     let files = Files::Backup {
         id: &backup.id,
