@@ -1,6 +1,7 @@
 //! What a rollback of a stack does with each service. The leader, the check of rights and the dry run share this.
 
 use super::StackRevision;
+use crate::container::MountKind;
 use crate::service::Mode;
 use crate::task::RestartCondition;
 use crate::{Service, ServiceSpec, Task, TaskState};
@@ -103,6 +104,22 @@ impl Service {
     }
 }
 
+/// The volumes and binds that a spec writes to: each path with its source and subpath.
+fn written(spec: &ServiceSpec) -> BTreeSet<[&str; 3]> {
+    let mounts = spec.task.container.mounts.iter();
+    BTreeSet::from_iter(
+        mounts
+            .filter(|it| !it.source.is_empty() && !it.read_only)
+            .map(|it| {
+                let subpath = match &it.kind {
+                    MountKind::Volume(Some(options)) => options.subpath.as_str(),
+                    _ => "",
+                };
+                [it.target.as_str(), &it.source, subpath]
+            }),
+    )
+}
+
 /// The spec that takes a service from `current` back to `then`.
 fn back(current: &ServiceSpec, then: &ServiceSpec) -> ServiceSpec {
     let mut spec = then.clone();
@@ -123,7 +140,7 @@ fn back(current: &ServiceSpec, then: &ServiceSpec) -> ServiceSpec {
         spec.set_stopped(false);
     }
     // Whoever has stopped it starts it again, as after a deploy.
-    let keeps_mounts = then.task.container.mounts == current.task.container.mounts;
+    let keeps_mounts = written(then) == written(current);
     if current.stopped.is_some() && keeps_mounts && !current.runs_once() && !then.runs_once() {
         spec.set_stopped(true);
     }

@@ -53,6 +53,14 @@ fn own_part<'a>(
     let name = step.spec().name.clone();
     let current = view.service_in(stack, &name);
     let Some(member) = failed.service(&name) else {
+        // It was stopped until the deploy, so nobody has asked for its start.
+        if let RollbackStep::Create(spec) = &mut step
+            && target
+                .service(&name)
+                .is_some_and(|it| it.spec.stopped.is_some())
+        {
+            Arc::make_mut(spec).set_stopped(true);
+        }
         // The deploy has removed it, and nobody has created it again.
         return Ok(current.is_none().then_some(step));
     };

@@ -73,3 +73,10 @@ fn a_stop_lasts_through_the_rollback_of_its_stack() {
     set_stopped(&mut h, "db", false);
     assert_eq!(running(&mut h), "v1 shop_data");
 }
+
+#[test]
+fn a_stopped_service_that_a_failed_deploy_has_pruned_returns_stopped() {
+    let (mut h, _) = carried("v2");
+    atomic(&mut h, &[db("next", "bad")], &["db"]);
+    assert_eq!((running(&mut h), images(&h)), ("".into(), "db=v1".into()));
+}

@@ -153,8 +153,21 @@ pub(super) fn remedy(
         return (running.contains(old) && replacements.iter().all(is_copied))
             .then(|| format!("to carry it over, stop its writes, and run {commands}"));
     };
-    let writers = writers(running, replacements).join(" ");
-    commands.extend((!writers.is_empty()).then(|| format!("`starling service stop {writers}`")));
+    let mut writers = writers(running, replacements);
+    let stop = writers.join(" ");
+    // The deploy starts only those whose volumes it changes.
+    writers.retain(|name| replacements.iter().all(|it| it.old.service != *name));
+    let start = (!writers.is_empty()).then(|| {
+        format!(
+            ", and after the deploy 'starling service start {}'",
+            writers.join(" ")
+        )
+    });
+    commands.extend((!stop.is_empty()).then(|| format!("`starling service stop {stop}`")));
     commands.extend(pipes);
-    Some(format!("to carry it over, run {}", commands.join(" and ")))
+    Some(format!(
+        "to carry it over, run {}{}",
+        commands.join(" and "),
+        start.unwrap_or_default()
+    ))
 }
