@@ -52,6 +52,12 @@ async fn hold(
     (volume.name, replacement)
 }
 
+fn unrecorded_warning(volume: &str) -> String {
+    format!(
+        "the backups of volume {volume} do not show yet that its files were replaced, so a restore may take the former ones until its next backup"
+    )
+}
+
 impl Holds {
     /// Holds the backups that the restore passes over, unless that is done, and the volume has got no backup since.
     pub(super) async fn prepare(&mut self, api: &Api, restore: &StackRestore, facts: &Facts) {
@@ -92,7 +98,7 @@ impl Holds {
     /// Begins to record the switch of a volume, and returns what the operator must know about its holds.
     pub(super) fn record(&mut self, volume: &str, at: Timestamp) -> Vec<String> {
         let Some((_, mut replacement)) = self.prepared.remove(volume) else {
-            return Vec::new();
+            return vec![unrecorded_warning(volume)];
         };
         let notices = replacement.happened_at(at);
         let record = isolation::plain::spawn(async move {
@@ -110,9 +116,7 @@ impl Holds {
         for (volume, record) in std::mem::take(&mut self.records) {
             match timeout_at(end, record).await {
                 Ok(Ok(own)) => warnings.extend(own),
-                _ => warnings.push(format!(
-                    "the backups of volume {volume} do not show yet that its files were replaced, so a restore may take the former ones until its next backup"
-                )),
+                _ => warnings.push(unrecorded_warning(&volume)),
             }
         }
         warnings

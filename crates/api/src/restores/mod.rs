@@ -156,6 +156,12 @@ impl Runner {
         let (facts, mut next) = (self.facts(&stored).await?, stored.clone());
         let done = match leader::restores::next(&mut next, &facts) {
             Step::Record => {
+                // The answer to these switches was lost.
+                for (is, was) in next.volumes.iter().zip(&stored.volumes) {
+                    if is.is_switched && !was.is_switched && is.copy != is.name {
+                        next.warnings.extend(self.holds.record(&is.name, facts.now));
+                    }
+                }
                 if next.phase == RestorePhase::Stopping {
                     self.holds.prepare(&self.api, &next, &facts).await;
                 } else if next.phase == RestorePhase::Succeeded {
@@ -189,9 +195,14 @@ impl Runner {
                     if next.is_of_chosen_copy() {
                         next.volumes[at].retired = answer.retired;
                     }
-                    let notices = self.holds.record(&next.volumes[at].name, began);
-                    next.warnings
-                        .extend(answer.warnings.into_iter().chain(notices));
+                    let name = &next.volumes[at].name;
+                    let notices = (copy != *name).then(|| self.holds.record(name, began));
+                    next.warnings.extend(
+                        answer
+                            .warnings
+                            .into_iter()
+                            .chain(notices.into_iter().flatten()),
+                    );
                     next.volumes[at].is_switched = true;
                 })
             }
