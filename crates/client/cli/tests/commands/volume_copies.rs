@@ -64,7 +64,9 @@ pub(super) fn swarm(
 /// The requests that change something, without their queries.
 pub(super) fn changes(daemon: &Daemon) -> Vec<String> {
     let lines = daemon.request_lines().into_iter();
-    let changes = lines.filter(|line| line.starts_with("POST") && !line.contains("dryRun"));
+    // This daemon does not know the route for a switch by the swarm, so the client takes the steps itself.
+    let is_change = |line: &String| !line.contains("dryRun") && !line.contains("/switch?");
+    let changes = lines.filter(|line| line.starts_with("POST") && is_change(line));
     Vec::from_iter(changes.map(|line| line.split([' ', '?']).nth(1).unwrap().to_owned()))
 }
 

@@ -45,7 +45,7 @@ fn each_directory_is_copied_once_and_the_outer_ones_first() {
         ),
         (
             "db ./a/pg:/d; t ./a:/a; web ./x:/e > db ./x/pg:/d; t ./a:/a; web ./x:/e",
-            "run `stop db t` and `export --path pg dir.a | import --path pg dir.x`, and confirm that with `--accept ./x/pg`",
+            "run `stop db t` and `export --path pg dir.a | import --path pg dir.x`, and after the deploy 'start t', and confirm that with `--accept ./x/pg`",
         ),
         (
             "db named:/d/x > pg other:/d",
@@ -59,7 +59,7 @@ fn the_writers_of_the_data_stop_and_no_other_service() {
     ways(&[
         (
             "a named:/d; b named:/d; c named:/d:ro > a named:/d; b other:/d; c named:/d:ro",
-            "run `stop a b` and `export named | import other`",
+            "run `stop a b` and `export named | import other`, and after the deploy 'start a'",
         ),
         (
             "plain db /srv/db:/d; web /srv/web:/w > db named:/d; web other:/w",
@@ -133,5 +133,13 @@ fn only_a_directory_inside_of_a_running_mount_loses_nothing_if_it_has_no_file() 
         let other = loss.otherwise.as_ref().map(|it| it.lines().join(" "));
         let is_whole = other.map(|it| it.contains("`starling volume export app_named | "));
         assert_eq!(is_whole, has_other.then_some(true), "{story}");
+    }
+}
+
+#[test]
+fn no_path_makes_a_directory_count_as_an_anonymous_volume() {
+    for directory in ["./a/b/x", "./a/at/x"] {
+        let story = format!("db named:/x > db named:/moved {directory}:/x");
+        assert_eq!(run(&story).1.err(), None);
     }
 }

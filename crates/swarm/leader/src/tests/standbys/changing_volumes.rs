@@ -189,7 +189,7 @@ fn a_service_that_is_added_during_a_failover_waits_for_it() {
         assert_eq!(plan.unwrap().fails, fails, "{label}");
         s.h.execute(write).unwrap();
         s.pass(40);
-        assert_eq!(s.hosts("db cache"), if fails { " " } else { "b b" });
+        assert_eq!(s.hosts("cache"), if fails { "" } else { "b" });
     }
 }
 

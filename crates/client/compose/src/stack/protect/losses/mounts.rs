@@ -149,25 +149,3 @@ pub(super) fn paths(uses: &[Use], service: &str, part: &Part) -> Vec<String> {
     let paths = own.filter_map(|it| Some(join(&it.target, &it.part.way_to(part)?)));
     Vec::from_iter(paths.filter(|path| seen(uses, service, path).is_some_and(|it| it.1 == *part)))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_volume_that_was_named_for_a_path_is_anonymous() {
-        let is_anonymous = |volume: String| {
-            let (service, target) = ("shop_db".into(), "/x".into());
-            Use::recorded(&RecordedMount {
-                service,
-                target,
-                volume,
-                subpath: String::new(),
-            })
-            .is_anonymous()
-        };
-        assert!(is_anonymous(names::anonymous_volume("shop", "db", "/x")));
-        assert!(!is_anonymous(names::directory_volume("shop", "data/at/x")));
-        assert!(!is_anonymous("shop_db.at.home".into()));
-    }
-}
