@@ -264,6 +264,9 @@ impl<'a> Life<'a> {
             let all = Vec::from_iter(options.iter().map(String::as_str)).join(" ");
             let script = format!("{enter}; starling {DEPLOY} {files} {all} {STACK}");
             let Some(Ended { code, printed }) = self.attempt(&script, true)? else {
+                for command in taken.iter().filter_map(|it: &Way| it.afterwards.as_ref()) {
+                    self.swarm.sh(command)?;
+                }
                 return Ok(taken);
             };
             let lines = printed.lines().filter(|it| it.starts_with("  "));

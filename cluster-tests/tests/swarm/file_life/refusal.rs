@@ -12,6 +12,8 @@ pub(super) struct Way {
     pub(super) commands: Vec<String>,
     /// To add to the next deploy.
     pub(super) options: Vec<String>,
+    /// To run once a deploy has succeeded.
+    pub(super) afterwards: Option<String>,
 }
 
 impl Way {
@@ -21,6 +23,8 @@ impl Way {
         let way = Way {
             commands: quoted().filter(is_command).collect(),
             options: quoted().filter(|it| it.starts_with('-')).collect(),
+            afterwards: (text.split_once("after the deploy '"))
+                .and_then(|it| Some(it.1.split_once('\'')?.0.into())),
         };
         (!way.commands.is_empty() || !way.options.is_empty()).then_some(way)
     }

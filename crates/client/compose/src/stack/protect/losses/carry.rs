@@ -155,8 +155,12 @@ pub(super) fn remedy(
     };
     let mut writers = writers(running, replacements);
     let stop = writers.join(" ");
-    // The deploy starts only those whose volumes it changes.
-    writers.retain(|name| replacements.iter().all(|it| it.old.service != *name));
+    // The deploy starts only those whose volumes it changes. One that gives its data up may keep an anonymous volume.
+    let project = work.project;
+    writers.retain(|name| {
+        (project.services.keys()).any(|key| crate::stack::full_name(project, key) == *name)
+            && replacements.iter().all(|it| it.new.service != *name)
+    });
     let start = (!writers.is_empty()).then(|| {
         format!(
             ", and after the deploy 'starling service start {}'",
