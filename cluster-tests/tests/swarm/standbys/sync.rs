@@ -206,7 +206,9 @@ fn alone_wait_refuses_a_volume_in_plain_use_and_leaving_ends_its_other_users() -
     let primary = db.0.primary("data")?;
     sh(
         primary,
-        &format!("starling run -d --name other -v data:/data {IMAGE} sleep 1000"),
+        &format!(
+            "starling run -d --name other -l starling.writes-with=db -v data:/data {IMAGE} sleep 1000"
+        ),
     )?;
     db.0.cli("service update -d --update-failure-action continue --label-add starling.standby=sync=write,alone=wait db")?;
     db.shows("service ps --no-trunc db", "has alone=wait, but")?;
