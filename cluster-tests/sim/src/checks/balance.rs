@@ -119,7 +119,21 @@ impl Balance {
     }
 }
 
-/// Checks that each task marked for a move has a destination with fewer tasks.
+/// Whether a host that could take the task has less to carry than `from`.
+fn has_emptier_host(view: &Store, service: &Service, from: &NodeId) -> bool {
+    let size = |node: &NodeId| -> u64 {
+        let tasks = view
+            .tasks()
+            .filter(|it| it.is_wanted() && it.may_run() && it.placed_on() == Some(node));
+        tasks
+            .map(|it| scheduler::size_of_task(view, &it.service))
+            .sum()
+    };
+    (view.nodes()).any(|it| can_accept(view, &service.spec.task, it) && size(&it.id) < size(from))
+}
+
+/// Checks that each task marked for a move has a destination with fewer of its service's tasks. A user's request also
+/// evens out the hosts.
 fn check(step: &Step<'_>) -> CheckResult {
     let mut moved: BTreeMap<&ServiceId, Vec<&Arc<Task>>> = BTreeMap::new();
     for change in step.changes {
@@ -134,6 +148,7 @@ fn check(step: &Step<'_>) -> CheckResult {
             moved.entry(&task.service).or_default().push(task);
         }
     }
+    let is_requested = step.changes.iter().any(|it| matches!(it, Change::Audit(_)));
     for (id, tasks) in moved {
         let Some(service) = step
             .view
@@ -151,6 +166,9 @@ fn check(step: &Step<'_>) -> CheckResult {
                 ));
             };
             let Some(to) = spread.better_than(from) else {
+                if is_requested && has_emptier_host(step.view, service, from) {
+                    continue;
+                }
                 let counts = &spread.counts;
                 return Err(format!(
                     "task {} is moved off {from} without improving the spread: {counts:?}",
@@ -185,7 +203,8 @@ fn is_decided_on_current_state(step: &Step<'_>, service: &Service) -> bool {
 
 /// Checks that an auto-rebalanced service is evenly spread, or cannot be improved.
 pub(super) fn is_even(view: &Store, service: &Service) -> CheckResult {
-    if !service.spec.auto_rebalance || !matches!(service.spec.mode, Mode::Replicated { .. }) {
+    let is_replicated = matches!(service.spec.mode, Mode::Replicated { .. });
+    if !service.spec.auto_rebalance || !is_replicated || scheduler::has_local_data(service) {
         return Ok(());
     }
     let mut spread = Spread::of(view, service);

@@ -60,6 +60,21 @@ fn keys_for(view: &Store, node: &NodeId) -> BTreeSet<RoutingKey> {
     keys
 }
 
+/// Whether the item is an address that its node only probes or checks.
+fn is_not_to_hold(item: &RoutingItem) -> bool {
+    matches!(item, RoutingItem::Address(it) if !it.is_held())
+}
+
+/// Whether the item is an address that its former holder keeps until its requests have finished.
+fn is_handed_over(view: &Store, item: &RoutingItem) -> bool {
+    let RoutingItem::Address(held) = item else {
+        return false;
+    };
+    let mut all = addresses(view).iter();
+    held.finishes
+        && all.any(|it| it.spec.address == held.address && it.generation > held.generation)
+}
+
 /// Whether an item has the content of the store.
 fn is_current(view: &Store, item: &RoutingItem) -> bool {
     match item {
@@ -94,8 +109,13 @@ fn suits(view: &Store, address: &FloatingAddress, node: &Node) -> bool {
 impl World {
     /// Checks that only routers get keys, and only those in use.
     pub(crate) fn check_routing(&mut self, manager: Id, node: &NodeId, update: &RoutingUpdate) {
-        let allowed = keys_for(&self.managers[manager].store, node);
-        let mut keys = update.put.iter().map(RoutingItem::key);
+        let view = &self.managers[manager].store;
+        let allowed = keys_for(view, node);
+        let own = update
+            .put
+            .iter()
+            .filter(|it| !is_not_to_hold(it) && !is_handed_over(view, it));
+        let mut keys = own.map(RoutingItem::key);
         if let Some(key) = keys.find(|key| !allowed.contains(key)) {
             self.fail(|| format!("node {node} is sent {key:?}, which it does not need"));
         }
@@ -137,11 +157,14 @@ impl World {
         }
     }
 
+    /// Whether the host's router gets its updates from this manager.
+    fn follows(&self, host: Id, manager: Id) -> bool {
+        let session = self.hosts[host].router.session;
+        session.is_some_and(|it| self.sessions[it].manager == manager && self.is_open(it))
+    }
+
     fn picks(&self, host: Id, manager: Id, task: &TaskId) -> bool {
-        let host = &self.hosts[host];
-        let is_in_session = host.router.session.is_some_and(|session| {
-            self.sessions[session].manager == manager && self.is_open(session)
-        });
+        let (is_in_session, host) = (self.follows(host, manager), &self.hosts[host]);
         let picks = |fact: &Fact| {
             matches!(fact, Fact::Member(it) if it.task == *task && it.serves
                 && host.router.items.contains_key(&RoutingKey::Service(it.service.clone())))
@@ -174,6 +197,7 @@ impl World {
                 let missed_at = self.routing.missed_at[manager][host];
                 missed_at.is_some_and(|at| self.now.since(at) < RECENTLY)
                     || self.routing.heard_failing[manager][host]
+                    || !self.follows(host, manager)
             });
             let has_cause = is_troubled || !suits(view, address, old);
             self.summary.floated += 1;
@@ -188,7 +212,8 @@ impl World {
     pub(super) fn routing_is_settled(&self) -> CheckResult {
         let view = &self.checker.reference;
         for (number, host) in self.hosts.iter().enumerate() {
-            let (items, wanted) = (&host.router.items, keys_for(view, &host.node));
+            let (mut items, wanted) = (host.router.items.clone(), keys_for(view, &host.node));
+            items.retain(|_, it| !is_not_to_hold(it));
             if !items.keys().eq(&wanted) {
                 return Err(format!(
                     "host {number} has {items:#?} instead of {wanted:?}"

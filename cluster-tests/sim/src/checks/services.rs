@@ -68,7 +68,14 @@ fn check_spec_change(step: &Step<'_>, id: &ServiceId, old: &Service, new: &Servi
     let is_back = state == Some(UpdateState::RollbackStarted);
     match cause {
         Some(RevisionCause::Rollback(0)) => {
-            let right = old.previous_spec.as_ref() == Some(&new.spec);
+            // A service that runs does not get the stop of its previous spec.
+            let right = old.previous_spec.as_ref().is_some_and(|previous| {
+                let mut expected = model::ServiceSpec::clone(previous);
+                if old.spec.stopped.is_none() && !expected.runs_once() {
+                    expected.set_stopped(false);
+                }
+                expected == *new.spec
+            });
             ensure(
                 right && is_back,
                 id,
