@@ -47,10 +47,14 @@ impl Harness {
     }
 
     pub(super) fn is_refused(&self, change: Change) -> bool {
+        self.are_refused(vec![change])
+    }
+
+    pub(super) fn are_refused(&self, changes: Vec<Change>) -> bool {
         let proposal = Proposal {
             request: None,
             at: self.now,
-            changes: vec![change],
+            changes,
         };
         let mut store = Store::restore(self.store.snapshot());
         store.apply(self.store.index() + 1, &[proposal]).outcomes[0].is_err()

@@ -45,6 +45,8 @@ struct Swarm {
     age: Option<Duration>,
     is_intact: bool,
     has_server: bool,
+    /// Whether one proposal of a decision may rule out the next, which the store then refuses.
+    may_conflict: bool,
     /// Whether hosts would have refused the clients of `db` after a decision.
     has_refused: bool,
     /// The nodes on which another volume is in the way, and those that cannot reserve their copies.
@@ -94,6 +96,7 @@ impl Swarm {
             age: Some(SECOND),
             is_intact: true,
             has_server: false,
+            may_conflict: false,
             has_refused: false,
             blocked: "",
             damaged: "",
@@ -179,6 +182,9 @@ impl Swarm {
                 .decide(&self.h.store, self.now, self.h.now, &mut self.h.ids)
                 .proposals
             {
+                if self.may_conflict && self.h.are_refused(changes.clone()) {
+                    continue;
+                }
                 self.h.write(changes);
                 self.has_refused |= !crate::expected::expects_task(&self.h.store, &self.db);
             }

@@ -59,7 +59,7 @@ impl World {
         let mut s = Swarm::for_stacks();
         let format = model::feature::Release::CURRENT.format();
         s.h.write(vec![Change::RaiseFormat { format }]);
-        s.edit = listing;
+        (s.edit, s.may_conflict) = (listing, true);
         for node in NODES {
             s.h.agents.get_mut(node).unwrap().missing_image = Some("bad");
             s.h.has(node, &[]);
