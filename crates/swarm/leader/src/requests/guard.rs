@@ -38,6 +38,9 @@ pub(super) fn decide_guarded<'a>(
         }) => Some(Risk::OtherVolumes),
         _ => None,
     };
+    // A deploy first tries each service alone, also if all of them are going to leave their host.
+    let is_partial =
+        is_dry_run && matches!(write, Write::CreateService(_) | Write::UpdateService { .. });
     let check = writers::Check::of(&write, is_dry_run);
     let (changes, written) = decide(context, write)?;
     for change in &changes {
@@ -51,6 +54,9 @@ pub(super) fn decide_guarded<'a>(
                 Some(Risk::Unprotected) | None => {}
             }
         }
+    }
+    if !is_partial {
+        super::stacks::ensure_stays_whole(view, &changes)?;
     }
     let added = check.map(|it| it.run(context, &changes, in_flight));
     Ok((changes, written, added.transpose()?.unwrap_or_default()))

@@ -1,8 +1,9 @@
-//! Refuses the deploy of a protected stack whose services would wait for a host for ever.
+//! Refuses the changes of a protected stack after which it would wait for a host for ever, or run on two.
 
 use crate::requests::{Rejected, precondition};
-use model::{Claim, Service};
+use model::{Change, Claim, Service, ServiceId, ServiceSpec, stack};
 use notation::mounts::PROTECTED_LABEL;
+use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
 /// Two claims of the service's next task that are on different nodes, and that no operation is changing.
@@ -33,6 +34,60 @@ pub(super) fn ensure_placeable(before: &Store, after: &Store, name: &str) -> Res
             return precondition(format!(
                 "service {} would need volume {} on {host} and volume {volume} on {}: first run 'starling volume move {volume} {host}'",
                 service.spec.name, first.volume, other.host
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The names of the volumes that these services mount.
+fn mounted(specs: &BTreeMap<&ServiceId, &ServiceSpec>) -> BTreeSet<String> {
+    let volumes = specs.iter().flat_map(|(id, spec)| spec.local_volumes(id));
+    volumes.map(|it| it.name).collect()
+}
+
+/// Refuses to give a stack that runs on one host a volume that is on another, such as one that it has left there.
+pub(in crate::requests) fn ensure_stays_whole(
+    view: &Store,
+    changes: &[Change],
+) -> Result<(), Rejected> {
+    let written = Vec::from_iter(changes.iter().filter_map(|change| match change {
+        Change::CreateService { id, spec } | Change::UpdateService { id, spec, .. } => {
+            Some((id, Some(&**spec)))
+        }
+        Change::RemoveService { id } => Some((id, None)),
+        _ => None,
+    }));
+    for name in BTreeSet::from_iter(written.iter().filter_map(|it| stack::sharing_host(it.1?))) {
+        let mut specs = BTreeMap::from_iter(
+            view.services_sharing_host(name)
+                .map(|it| (&it.id, &*it.spec)),
+        );
+        // A service that begins to share the host brings its volumes along later.
+        let before = mounted(&BTreeMap::from_iter(
+            view.services_in(name).map(|it| (&it.id, &*it.spec)),
+        ));
+        let together = mounted(&specs);
+        for (id, spec) in &written {
+            match spec.filter(|it| stack::sharing_host(it) == Some(name)) {
+                Some(spec) => specs.insert(id, spec),
+                None => specs.remove(id),
+            };
+        }
+        let after = mounted(&specs);
+        let staying = Vec::from_iter(
+            after
+                .intersection(&together)
+                .filter_map(|it| view.claim(it)),
+        );
+        let mut added = after.difference(&before).filter_map(|it| view.claim(it));
+        if let Some(home) = staying.first()
+            && let Some(other) = added.find(|it| staying.iter().all(|own| own.node != it.node))
+        {
+            let (volume, host) = (&other.volume, &home.host);
+            return precondition(format!(
+                "stack {name} runs on {host}, and volume {volume} is on {}: first run 'starling volume move {volume} {host}'",
+                other.host
             ));
         }
     }

@@ -6,6 +6,7 @@ mod restore;
 mod switch;
 mod undo;
 
+pub(super) use hosts::ensure_stays_whole;
 pub(super) use restore::ensure_stays_stopped;
 pub(crate) use undo::undo;
 

@@ -250,3 +250,21 @@ fn a_volume_that_had_files_before_its_claim_is_never_replaced_by_an_empty_one() 
     s.lose("a", 60);
     assert_eq!((s.claim().node.as_str(), wal(&s).node.as_str()), ("b", "a"));
 }
+
+#[test]
+fn a_volume_that_the_stack_has_left_on_another_host_must_move_before_it_is_mounted_again() {
+    let mut s = shop(&[sync("db", "data")]);
+    let outside = super::one_host::spread(sync("tool", "uploads"));
+    let tool = s.h.start(on(&outside, "c"));
+    s.h.execute(Write::RemoveService(tool)).unwrap();
+    s.pass(5);
+    let refusal = s.try_stack(&[sync("web", "uploads")]).unwrap_err();
+    assert!(
+        refusal.ends_with("'starling volume move uploads host-a'"),
+        "{refusal}"
+    );
+    assert_eq!(s.h.ask_move("uploads", Some("a")), "");
+    s.finish_moves("a");
+    s.stack(&[sync("web", "uploads")]);
+    assert_eq!(s.hosts("db web"), "a a");
+}
