@@ -3,6 +3,7 @@
 use super::change;
 use crate::requests::services::with_host_name;
 use crate::requests::{Rejected, RequestContext, in_sequence, invalid, precondition};
+use model::control::ControlError;
 use model::service::RevisionCause;
 use model::stack::{MAX_RESTORED_VOLUMES, RestorePhase, Stack, StackRestore, StackStep};
 use model::volume::moves::retired_name;
@@ -203,6 +204,14 @@ pub(super) fn write(
             Some(_) => settle_lost_hosts(view, name, &mut next)?,
             None => ensure_undo_fits(view, &next)?,
         }
+    }
+    // The stack may have failed over since the undo began.
+    let is_unchanged = |it: &&StackRestore| !is_new && it.at.is_none() && !it.may_be_mixed();
+    if let Some(open) = open.filter(is_unchanged).filter(|_| next.is_open())
+        && let Err(Rejected(ControlError::FailedPrecondition(why))) = ensure_undo_fits(view, open)
+    {
+        (next.phase, next.obstacle) = (RestorePhase::Failed, why);
+        next.volumes.clone_from(&open.volumes);
     }
     for volume in next
         .volumes

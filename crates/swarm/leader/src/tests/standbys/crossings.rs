@@ -318,3 +318,22 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_undo_ends_without_a_change_if_a_failover_would_let_it_split_the_stack() {
+    let mut world = World::new();
+    for step in [Step::Wal, Step::Restore, Step::WebVolume("media")] {
+        world.run(step, Fault::None, 0);
+    }
+    world.run(Step::Undo, Fault::Host, 0);
+    let undo = world
+        .s
+        .h
+        .store
+        .stack("shop")
+        .unwrap()
+        .restore
+        .clone()
+        .unwrap();
+    assert!(undo.obstacle.contains("media would stay"), "{undo:?}");
+}
