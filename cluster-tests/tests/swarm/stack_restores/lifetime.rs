@@ -37,6 +37,11 @@ fn a_stack_keeps_its_protection_and_its_data_until_its_volumes_go() -> Result<()
         shop.sh(
             "starling service scale -d --accept several-writers shop_db=2
             starling service scale shop_db=1",
+        )?;
+        shop.sh(DEPLOY)?;
+        says(
+            "starling service inspect -f '{{json .Spec.Labels}}' shop_db",
+            "several-writers",
         )
     })?;
     story.step("a stop lasts through a deploy", || {

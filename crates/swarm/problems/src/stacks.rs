@@ -47,7 +47,7 @@ fn returned(stack: &Stack) -> Option<Problem> {
     ))
 }
 
-fn restore(stack: &Stack, now: Timestamp) -> Option<Problem> {
+pub(crate) fn restore(stack: &Stack, now: Timestamp) -> Option<Problem> {
     let (name, restore) = (&stack.name, stack.open_restore()?);
     let why = match restore.obstacle.as_str() {
         // Copying takes as long as the data needs.

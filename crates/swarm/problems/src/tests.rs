@@ -4,6 +4,7 @@ mod hold;
 mod hosts_and_users;
 mod memory;
 mod releases;
+mod time_limits;
 
 use super::*;
 use model::cluster::{JoinSecret, RootCa};

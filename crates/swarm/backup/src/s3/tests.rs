@@ -282,9 +282,11 @@ async fn a_patient_client_outlasts_many_failures_and_signs_each_attempt() {
 
 #[test]
 fn patience_lasts_five_minutes_unless_the_server_was_never_reached() {
-    let mut retries = Retries::FEW;
-    retries.is_patient = true;
-    let waited = |fault| {
+    let waited = |is_patient, fault| {
+        let retries = Retries {
+            is_patient,
+            ..Retries::FEW
+        };
         let (mut backoff, mut attempts, mut failing) = (retries.backoff(), 1, Duration::ZERO);
         while retries.repeats(fault, attempts, failing) {
             (attempts, failing) = (attempts + 1, failing + backoff.next_pause());
@@ -292,7 +294,8 @@ fn patience_lasts_five_minutes_unless_the_server_was_never_reached() {
         failing.as_secs()
     };
     let faults = [Fault::Busy, Fault::Lost, Fault::Unreached];
-    assert_eq!(faults.map(waited), [300, 300, 15]);
+    assert_eq!(faults.map(|it| waited(true, it)), [300, 300, 15]);
+    assert_eq!(faults.map(|it| waited(false, it)), [3, 0, 0]);
     assert!(!retries::passes(StatusCode::INSUFFICIENT_STORAGE, ""));
 }
 

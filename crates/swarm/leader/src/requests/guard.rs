@@ -1,4 +1,5 @@
-//! The one check of what a client's write does to protected data. A dry run passes it too.
+//! The one check of what a client's write does to protected data. A dry run passes it too, but that of one
+//! service is not checked for splitting its stack.
 //!
 //! It decides by the write, and by the [risks](Risk) that the request accepts. Any client may accept them, so this prevents
 //! accidents, and grants no right. What the swarm does by itself is not checked, because nobody could correct a refusal.

@@ -268,3 +268,36 @@ fn a_volume_that_the_stack_has_left_on_another_host_must_move_before_it_is_mount
     s.stack(&[sync("web", "uploads")]);
     assert_eq!(s.hosts("db web"), "a a");
 }
+
+#[test]
+fn neither_an_update_nor_a_rollback_mounts_a_volume_of_another_host() {
+    let mut s = shop(&[sync("db", "data"), sync("web", "uploads")]);
+    s.stack(&[sync("web", "")]);
+    // The unmounted volume leaves its group with a failover.
+    assert_eq!(s.fail_over("b", true), "");
+    s.pass(60);
+    assert_eq!(s.h.ask_move("data", Some("a")), "");
+    s.finish_moves("a");
+    let places =
+        s.h.store
+            .claims()
+            .map(|it| format!("{}:{}", it.volume, it.node));
+    assert_eq!(Vec::from_iter(places), ["data:a", "uploads:b"]);
+    let web = s.h.store.service_by_name(&sync("web", "").name).unwrap();
+    let (id, version) = (web.id.clone(), web.meta.version);
+    let update = s.h.update(&id, sync("web", "uploads"));
+    let rollback = s.h.execute(Write::RollbackService {
+        id,
+        version,
+        to: None,
+    });
+    for outcome in [update, rollback] {
+        let refusal = outcome.unwrap_err().to_string();
+        assert!(
+            refusal.ends_with("'starling volume move uploads host-a'"),
+            "{refusal}"
+        );
+    }
+    s.pass(15);
+    assert_eq!(s.hosts("db web"), "a a");
+}
