@@ -105,7 +105,7 @@ fn redis_keeps_its_keys_through_the_conversion_a_power_cut_and_a_rollback() -> R
         let primary = eventually("the standby is in step", DEADLINE, || {
             let copies = reader
                 .sh("starling volume copies --format '{{.Kind}} {{.Host}} {{.Note}}' shop_queue")?;
-            has(&copies, "in step")?;
+            has(&copies, "in step: has all commits")?;
             let host = copies.lines().find_map(|it| it.strip_prefix("current "));
             Ok::<_, anyhow::Error>(cluster.host(host.context("no current copy")?.trim()))
         })?;
@@ -114,4 +114,25 @@ fn redis_keeps_its_keys_through_the_conversion_a_power_cut_and_a_rollback() -> R
         has_jobs("queue", 200)?;
         has(&reader.sh("starling volume history")?, "nothing")
     })
+}
+
+/// The append-only file that the conversion leaves after an unconverted Redis has written both files.
+fn log_after_conversion(older: &str) -> Result<String> {
+    let script = include_str!("../../../crates/client/compose/src/stack/protect/redis.sh");
+    let dir = tempfile::tempdir()?;
+    for name in ["durable.rdb", "dump.rdb", "appendonly.aof"] {
+        fs::write(dir.path().join(name), name)?;
+    }
+    fs::File::open(dir.path().join(older))?.set_modified(std::time::UNIX_EPOCH)?;
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", script, "had-dump", "true"]);
+    ensure!(shell.current_dir(&dir).status()?.success());
+    Ok(fs::read_to_string(dir.path().join("appendonly.aof"))?)
+}
+
+#[test]
+fn a_second_conversion_starts_from_the_newer_file() -> Result<()> {
+    assert_eq!(log_after_conversion("dump.rdb")?, "appendonly.aof");
+    assert_eq!(log_after_conversion("appendonly.aof")?, "dump.rdb");
+    Ok(())
 }
