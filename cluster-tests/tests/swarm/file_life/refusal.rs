@@ -41,7 +41,11 @@ impl Way {
 
 /// The ways on from each loss.
 pub(super) fn ways(printed: &str) -> Result<Vec<Vec<Way>>> {
-    let (_, list) = (printed.split_once(HEADING_END)).context("it lists no losses")?;
+    let Some((_, list)) = printed.split_once(HEADING_END) else {
+        // The leader's refusal is one line.
+        let way = printed.lines().last().and_then(Way::parse);
+        return Ok(vec![vec![way.context("it lists no losses")?]]);
+    };
     let lines = list.lines().skip(1).take_while(|it| it.starts_with("  "));
     let lines = Vec::from_iter(lines);
     let losses = lines

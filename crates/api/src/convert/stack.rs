@@ -4,7 +4,7 @@ use super::{differences, service_spec_out, timestamp};
 use crate::pins;
 use api_types::stack as json;
 use api_types::starling::Difference;
-use model::stack::{RollbackStep, Stack, StackCause, StackRevision, switches};
+use model::stack::{Origin, RollbackStep, Stack, StackCause, StackRevision, StackVolume, switches};
 use model::{Service, ServiceSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -229,13 +229,35 @@ pub(crate) fn history(
         .revisions
         .iter()
         .flat_map(|it| it.secrets_and_configs());
-    let removed = stack.removed.as_ref().filter(|_| services.is_empty());
     json::StackHistory {
-        removed: removed.map(|it| it.options.clone().into()),
+        settings: stack.settings.as_ref().map(|it| json::StackSettings {
+            options: it.options.clone().into(),
+            volumes: it.volumes.iter().map(volume).collect(),
+        }),
         revisions,
         rollback_to: default_target(stack, services).unwrap_or(0),
         kept: Vec::from_iter(BTreeSet::from_iter(kept.map(|id| id.to_string()))),
     }
+}
+
+fn volume(volume: &StackVolume) -> json::StackVolume {
+    let mounts = volume.mounts.iter().map(|it| json::StackMount {
+        service: it.service.clone(),
+        target: it.target.clone(),
+        subpath: it.subpath.clone(),
+        is_writable: it.is_writable,
+    });
+    let mut shown = json::StackVolume {
+        name: volume.name.clone(),
+        mounts: mounts.collect(),
+        ..Default::default()
+    };
+    match volume.origin.clone() {
+        Origin::Named => {}
+        Origin::Directory(path) => shown.directory = Some(path),
+        Origin::Anonymous { service, target } => (shown.service, shown.target) = (service, target),
+    }
+    shown
 }
 
 /// The revision that a write after the revision `after` has recorded; `after` if it has recorded none.

@@ -1,7 +1,7 @@
 //! Carries out the [restores of stacks](model::stack::StackRestore) while this manager is the leader.
 //!
-//! [`leader::restores::next`] chooses each step from the swarm's state alone, so a new leader continues wherever the last one has
-//! stopped. The steps are the requests that a client would make, and each can be repeated.
+//! [`leader::restores`] makes all decisions, from the swarm's state, so a new leader continues wherever the last one has
+//! stopped. This module only sends the requests of the steps. They are those that a client would make, and each can be repeated.
 
 mod holds;
 mod own_api;
@@ -10,7 +10,7 @@ use crate::routes::stacks;
 use crate::{Api, ApiError};
 use backoff::Backoff;
 use holds::Holds;
-use leader::restores::{Facts, Step};
+use leader::restores::{Facts, Outcome, Runner, Step};
 use model::control::{Query, Selector, TaskSelector};
 use model::stack::{RestorePhase, StackAction, StackRestore};
 use model::{NodeId, NodeState, Timestamp};
@@ -28,13 +28,6 @@ const SHORT_PAUSE: Duration = Duration::from_millis(100);
 const LONG_PAUSE: Duration = Duration::from_secs(3);
 /// The time between two looks at a copy in progress. Each writes its progress to the log.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(3);
-/// The copies that may fail in a row, on a node that works, before a restore that has changed nothing gives up. The
-/// same holds for the switches to a chosen copy.
-const MAX_FAILURES: u32 = 3;
-/// The characters of an obstacle. It may quote a node.
-const MAX_OBSTACLE_CHARS: usize = 1000;
-/// The warnings that a restore keeps. Each step writes them to the log.
-const MAX_WARNINGS: usize = 20;
 
 /// Carries out the restores of the `open` stacks, until `stop`.
 pub async fn restore_stacks(
@@ -48,15 +41,16 @@ pub async fn restore_stacks(
         let names = open.borrow_and_update().clone();
         running.retain(|name, _| names.contains(name));
         for name in names {
-            let runner = Runner {
+            let driver = Driver {
                 api: api.clone(),
                 own: own.clone(),
                 name: name.clone(),
-                failures: 0,
+                runner: Runner::default(),
+                removed: BTreeSet::new(),
                 holds: Holds::default(),
             };
             (running.entry(name))
-                .or_insert_with(|| AbortOnDropHandle::new(isolation::plain::spawn(runner.run())));
+                .or_insert_with(|| AbortOnDropHandle::new(isolation::plain::spawn(driver.run())));
         }
         if !matches!(stop.run_until_cancelled(open.changed()).await, Some(Ok(()))) {
             return;
@@ -79,15 +73,17 @@ pub(crate) async fn record(
         .map(drop)?)
 }
 
-struct Runner {
+struct Driver {
     api: Api,
     own: OwnApi,
     name: String,
-    failures: u32,
+    runner: Runner,
+    /// The leftovers whose removal was tried. One that a container uses stays.
+    removed: BTreeSet<(NodeId, String)>,
     holds: Holds,
 }
 
-impl Runner {
+impl Driver {
     /// It ends by being dropped, because another restore may follow before the list of open ones has changed.
     async fn run(mut self) {
         let mut backoff = Backoff::new(SHORT_PAUSE, LONG_PAUSE);
@@ -150,119 +146,109 @@ impl Runner {
     /// Returns the pause before the next step, or `None` if the restore has not advanced.
     async fn step(&mut self) -> Result<Option<Duration>, ApiError> {
         let stack = stacks::find(&self.api, &self.name).await?.0;
-        let Some(mut stored) = stack.open_restore().cloned() else {
+        let Some(mut stored) = stack.restore.as_deref().cloned() else {
             return Ok(None);
         };
+        if !stored.is_open() {
+            return self.remove_leftovers(&stored).await.map(|()| None);
+        }
         let (facts, mut next) = (self.facts(&stored).await?, stored.clone());
-        let done = match leader::restores::next(&mut next, &facts) {
+        let step = leader::restores::next(&mut next, &facts);
+        let outcome = match &step {
             Step::Record => {
-                // The answer to these switches was lost.
-                for (is, was) in next.volumes.iter().zip(&stored.volumes) {
-                    if is.is_switched && !was.is_switched && is.copy != is.name {
-                        next.warnings.extend(self.holds.record(&is.name, facts.now));
-                    }
-                }
-                if next.phase == RestorePhase::Stopping {
-                    self.holds.prepare(&self.api, &next, &facts).await;
-                } else if next.phase == RestorePhase::Succeeded {
-                    next.warnings.extend(self.holds.finish().await);
-                }
-                Ok(())
+                self.keep_history(&stored, &mut next, &facts).await;
+                Outcome::Done
             }
             Step::AwaitTasks if stored.obstacle.is_empty() => return Ok(Some(SHORT_PAUSE)),
-            Step::AwaitTasks => Ok(()),
-            Step::Wait(why) => Err(why),
-            Step::Copy(at) => {
-                self.copy(stack.number(), (&mut stored, &mut next), at)
-                    .await
-            }
-            Step::Switch { at, node, copy } => {
-                self.holds.prepare(&self.api, &next, &facts).await;
-                let (volume, began) = (&next.volumes[at], Timestamp(self.api.host.now()));
-                let switched = tokio::select! {
-                    switched = self.own.switch(volume, &node, &copy) => switched,
-                    error = self.is_lost(&node) => Err(error),
-                };
-                let switched = switched.map_err(|it| format!("volume {}: {it}", volume.name));
-                if next.is_of_chosen_copy() && switched.is_err() {
-                    self.failures += 1;
-                    if self.failures >= MAX_FAILURES {
-                        (next.phase, self.failures) = (RestorePhase::Failed, 0);
-                    }
-                }
-                switched.map(|answer| {
-                    // An older manager could not store it.
-                    if next.is_of_chosen_copy() {
-                        next.volumes[at].retired = answer.retired;
-                    }
-                    let name = &next.volumes[at].name;
-                    let notices = (copy != *name).then(|| self.holds.record(name, began));
-                    next.warnings.extend(
-                        answer
-                            .warnings
-                            .into_iter()
-                            .chain(notices.into_iter().flatten()),
-                    );
-                    next.volumes[at].is_switched = true;
-                })
-            }
-            Step::Relocate(candidates) => self.relocate(&mut next, &facts, candidates).await,
-        };
-        next.warnings.truncate(MAX_WARNINGS);
-        for warning in &mut next.warnings {
-            *warning = warning.chars().take(MAX_OBSTACLE_CHARS).collect();
-        }
-        if next.phase != RestorePhase::Failed || done.is_err() {
-            next.obstacle = done
-                .clone()
-                .err()
-                .unwrap_or_default()
-                .chars()
-                .take(MAX_OBSTACLE_CHARS)
-                .collect();
-        }
-        if next != stored {
-            // The end of the restore drops this future, so the rest has a task of its own.
-            let (api, own, name, mut written) = (
-                self.api.clone(),
-                self.own.clone(),
-                self.name.clone(),
-                next.clone(),
-            );
-            let has_given_up = next.phase == RestorePhase::Failed || next.number != stored.number;
-            let mut unused = stored.volumes.clone();
-            unused.retain(|it| {
-                has_given_up && !it.is_switched && !it.is_chosen && !it.copy.is_empty()
-            });
-            let recorded = isolation::plain::spawn(async move {
-                record(&api, &name, stack.number(), &mut written).await?;
-                isolation::plain::spawn(async move { own.remove_copies(unused).await });
-                Ok::<_, ApiError>(())
-            });
-            recorded
+            Step::AwaitTasks | Step::Wait(_) => Outcome::Done,
+            Step::Copy(at) => match self
+                .copy(stack.number(), (&mut stored, &mut next), *at)
                 .await
-                .map_err(|it| ApiError::internal(it.to_string()))??;
-            if (next.phase, &next.obstacle) != (stored.phase, &stored.obstacle) {
-                let (phase, obstacle) = (next.phase.name(), &next.obstacle);
+            {
+                Some(outcome) => outcome,
+                None => return Ok(Some(SHORT_PAUSE)),
+            },
+            Step::Switch { at, node, copy } => {
+                self.switch(&mut next, &facts, *at, (node, copy)).await
+            }
+            Step::Relocate(candidates) => self.find_node(&next, &facts, candidates).await,
+        };
+        let has_advanced = self.runner.conclude(&mut next, &facts, &step, outcome);
+        if next != stored {
+            self.write(stack.number(), &stored, next).await?;
+        }
+        Ok(has_advanced.then_some(Duration::ZERO))
+    }
+
+    async fn write(
+        &self,
+        after: u64,
+        stored: &StackRestore,
+        mut next: StackRestore,
+    ) -> Result<(), ApiError> {
+        let (api, own, name) = (self.api.clone(), self.own.clone(), self.name.clone());
+        let unused = leader::restores::given_up(stored, &next);
+        let is_news = (next.phase, &next.obstacle) != (stored.phase, &stored.obstacle);
+        // The end of the restore drops this future, so the rest has a task of its own.
+        let recorded = isolation::plain::spawn(async move {
+            record(&api, &name, after, &mut next).await?;
+            if is_news {
+                let (number, phase, obstacle) = (next.number, next.phase.name(), &next.obstacle);
                 tracing::info!(
-                    stack = self.name,
-                    number = next.number,
+                    stack = name,
+                    number,
                     phase,
                     obstacle,
                     "the restore of a stack"
                 );
             }
-        }
-        Ok(done.ok().map(|()| Duration::ZERO))
+            isolation::plain::spawn(async move {
+                for volume in unused {
+                    own.remove_copy(&volume.to, &volume.copy).await;
+                }
+            });
+            Ok(())
+        });
+        (recorded.await).map_err(|it| ApiError::internal(it.to_string()))?
     }
 
-    /// Copies one backup, and records its progress in both. That fails if the restore has changed, as by an undo.
-    async fn copy(
+    async fn remove_leftovers(&mut self, ended: &StackRestore) -> Result<(), ApiError> {
+        let found = self.api.swarm.query(Query::Claims).await?;
+        for (node, copy) in ended.leftovers(found.nodes.iter().map(|it| &*it.node)) {
+            if self.removed.insert((node.clone(), copy.clone())) {
+                self.own.remove_copy(&node, &copy).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes to the repositories what the change from `stored` to `next` needs.
+    async fn keep_history(
         &mut self,
+        stored: &StackRestore,
+        next: &mut StackRestore,
+        facts: &Facts,
+    ) {
+        // The answer to these switches was lost.
+        for (is, was) in next.volumes.iter().zip(&stored.volumes) {
+            if is.is_switched && !was.is_switched && is.copy != is.name {
+                next.warnings.extend(self.holds.record(&is.name, facts.now));
+            }
+        }
+        if next.phase == RestorePhase::Stopping {
+            self.holds.prepare(&self.api, next, facts).await;
+        } else if next.phase == RestorePhase::Succeeded {
+            next.warnings.extend(self.holds.finish().await);
+        }
+    }
+
+    /// Copies one backup, and records its progress in both. Returns `None` if the restore has changed, as by an undo.
+    async fn copy(
+        &self,
         after: u64,
         (stored, next): (&mut StackRestore, &mut StackRestore),
         at: usize,
-    ) -> Result<(), String> {
+    ) -> Option<Outcome> {
         let (volume, (progress, reported)) = (next.volumes[at].clone(), watch::channel((0, 0)));
         let report = async {
             loop {
@@ -286,47 +272,58 @@ impl Runner {
         };
         let copied = tokio::select! {
             copied = self.own.copy(&volume, progress) => copied,
-            error = self.is_lost(&volume.to) => return Err(format!("volume {}: {error}", volume.name)),
-            () = report => return Ok(()),
+            error = self.is_lost(&volume.to) => return Some(Outcome::Unreachable(error.to_string())),
+            () = report => return None,
         };
-        self.failures = if copied.is_ok() { 0 } else { self.failures + 1 };
-        next.volumes[at].is_copied = copied.is_ok();
-        if self.failures >= MAX_FAILURES
-            && !next.has_begun_to_switch()
-            && self.own.reaches(&volume.to).await
-        {
-            (next.phase, self.failures) = (RestorePhase::Failed, 0);
-        }
-        copied.map_err(|it| format!("volume {}: {it}", volume.name))
+        Some(match copied {
+            Ok(()) => Outcome::Done,
+            Err(error) if self.own.reaches(&volume.to).await => Outcome::Failed(error.to_string()),
+            Err(error) => Outcome::Unreachable(error.to_string()),
+        })
     }
 
-    /// Gives the volumes of a lost node to the first candidate that can take all of them.
-    async fn relocate(
-        &self,
+    async fn switch(
+        &mut self,
         next: &mut StackRestore,
         facts: &Facts,
-        candidates: Vec<NodeId>,
-    ) -> Result<(), String> {
-        let has_begun = next.has_begun_to_switch();
-        let lost = Vec::from_iter(
-            next.volumes
-                .iter_mut()
-                .filter(|it| facts.is_down(&it.to) && (has_begun || it.is_forced)),
-        );
+        at: usize,
+        (node, copy): (&NodeId, &str),
+    ) -> Outcome {
+        self.holds.prepare(&self.api, next, facts).await;
+        let (volume, began) = (&next.volumes[at], Timestamp(self.api.host.now()));
+        let switched = tokio::select! {
+            switched = self.own.switch(volume, node, copy) => switched,
+            error = self.is_lost(node) => return Outcome::Unreachable(error.to_string()),
+        };
+        match switched {
+            Ok(answer) => {
+                next.warnings.extend(answer.warnings);
+                if copy != volume.name {
+                    next.warnings.extend(self.holds.record(&volume.name, began));
+                }
+                Outcome::Switched(answer.retired)
+            }
+            Err(error) => Outcome::Failed(error.to_string()),
+        }
+    }
+
+    /// Finds the first candidate that can take all volumes of a lost node.
+    async fn find_node(
+        &self,
+        restore: &StackRestore,
+        facts: &Facts,
+        candidates: &[NodeId],
+    ) -> Outcome {
         let mut why = "no other node is ready".to_owned();
         'nodes: for node in candidates {
-            for volume in &lost {
-                if let Err(error) = self.own.may_take(volume, &node).await {
+            for volume in leader::restores::stranded(restore, facts) {
+                if let Err(error) = self.own.may_take(volume, node).await {
                     why = error.to_string();
                     continue 'nodes;
                 }
             }
-            for volume in lost {
-                (volume.to, volume.is_copied, volume.is_switched) = (node.clone(), false, false);
-            }
-            next.phase = RestorePhase::Copying;
-            return Ok(());
+            return Outcome::Accepted(node.clone());
         }
-        Err(format!("the node of its volumes is down, and {why}"))
+        Outcome::Failed(why)
     }
 }

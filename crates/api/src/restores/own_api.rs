@@ -121,18 +121,12 @@ impl OwnApi {
         Err(broken("the copy has ended without a result"))
     }
 
-    /// Deletes the restored backups that have not become volumes. They take as much room as the volumes.
-    pub(super) async fn remove_copies(&self, volumes: Vec<RestoredVolume>) {
-        for RestoredVolume { to, copy, .. } in volumes {
-            let removed = self
-                .send(Method::DELETE, format!("/nodes/{to}/engine/volumes/{copy}"))
-                .await;
-            if let Some(error) = removed
-                .err()
-                .filter(|it| it.status != StatusCode::NOT_FOUND)
-            {
-                tracing::warn!(copy, %error, "the unused copy of a restore stays: see 'starling volume ls'");
-            }
+    /// Deletes a restored backup that has not become the volume. It takes as much room as the volume.
+    pub(super) async fn remove_copy(&self, node: &NodeId, copy: &str) {
+        let path = format!("/nodes/{node}/engine/volumes/{copy}");
+        let error = self.send(Method::DELETE, path).await.err();
+        if let Some(error) = error.filter(|it| it.status != StatusCode::NOT_FOUND) {
+            tracing::warn!(copy, %error, "the unused copy of a restore stays: see 'starling volume ls'");
         }
     }
 

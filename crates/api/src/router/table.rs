@@ -16,7 +16,9 @@ use crate::routes::{
     service_update, services, swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
 use crate::routes::{hosts, notify, one_off, port_forward, reboots, what_if};
-use crate::routes::{stack_copy, stack_list, stack_protection, stack_restore, stacks};
+use crate::routes::{
+    stack_copy, stack_deploy, stack_list, stack_protection, stack_restore, stacks,
+};
 use crate::{body, build};
 use http::StatusCode;
 use model::SecretOrConfigKind::{Config, Secret};
@@ -281,7 +283,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/stacks/{name}/history"  "stack.history"  Read  Service Client |call, name| stacks::history(call, name).await;
     GET    "/stacks/{name}/protection" "stack.protection" Read Service Client |call, name| stack_protection::facts(call, name).await;
     DELETE "/stacks/{name}/history"  "stack.forget"   Write Service Client |call, name| stacks::forget(call, name).await;
-    POST   "/stacks/{name}/deploy"   "stack.deploy"   Write Service Client |call, name| stacks::deploy(call, name).await;
+    POST   "/stacks/{name}/deploy"   "stack.deploy"   Write Service Client |call, name| stack_deploy::deploy(call, name).await;
     POST   "/stacks/{name}/rollback" "stack.rollback" Write Service Client |call, name| stacks::rollback(call, name).await;
     GET    "/stacks/{name}/restore"  "stack.inspect_restore" Read Service Client |call, name| stack_restore::inspect(call, name).await;
     POST   "/stacks/{name}/restore"  "stack.restore"  Write Service Client |call, name| stack_restore::begin(call, name).await;

@@ -155,30 +155,9 @@ pub(crate) async fn update(mut call: Call, id: &str) -> Result<Response<Body>, A
     warnings.extend(new.schedule.as_ref().and_then(|it| it.warning()));
     warnings.extend(super::routing::warning(&api, Some(&*service.spec), &new).await);
     if params.dry_run {
-        let printed = |spec: &ServiceSpec| convert::service_spec_out(spec, false);
-        let diff = convert::differences(Some(&printed(&service.spec)), &printed(&new));
-        let mut plan = convert::plan(&planned(&api, write).await?, diff);
-        if new.registry_auth != service.spec.registry_auth {
-            let hidden =
-                |spec: &ServiceSpec| spec.registry_auth.as_ref().map(|_| "(hidden)").into();
-            plan.diff.push(api_types::starling::Difference {
-                path: "RegistryAuth".into(),
-                old: hidden(&service.spec),
-                new: hidden(&new),
-            });
-        }
-        plan.diff
-            .extend(pins::difference(Some(&*service.spec), &new));
-        plan.notes.extend(warnings);
-        plan.notes.extend(super::backup_labels::of_scaling_down(
-            &service.id,
-            &service.spec,
-            &new,
-        ));
-        plan.notes
-            .extend(note.as_ref().map(|it| it.message.clone()));
-        (plan.image_note, plan.switches, plan.code_only) = (note, switches, params.code_only);
-        plan.notes.extend(convert::selinux_warning(&new));
+        let plan = planned(&api, write).await?;
+        let mut plan = super::service_plans::of_update(&plan, (&service, &new), warnings, note);
+        (plan.switches, plan.code_only) = (switches, params.code_only);
         return Ok(json(&plan));
     }
     // The write has parts of the copy that was read, such as its credentials. The service may have reached the named

@@ -133,15 +133,10 @@ pub(crate) async fn create(mut call: Call) -> Result<Response<Body>, ApiError> {
     let note = pins::settle(&call.api, &mut spec, None, resolves, built).await?;
     let write = Write::CreateService(Arc::new(spec.clone()));
     if call.query.boolean("dryRun")? {
-        let mut diff = convert::differences(None, &convert::service_spec_out(&spec, false));
-        diff.extend(pins::difference(None, &spec));
-        let mut plan = convert::plan(&planned(&call.api, write).await?, diff);
-        plan.notes.extend(convert::selinux_warning(&spec));
-        plan.notes.extend(tolerated);
-        let log_driver = spec.task.log_driver.as_ref();
-        plan.notes
-            .extend(log_driver.and_then(model::validate::log_warning));
-        return Ok(json(&plan));
+        let plan = planned(&call.api, write).await?;
+        return Ok(json(&super::service_plans::of_creation(
+            &plan, &spec, tolerated,
+        )));
     }
     match call.api.write(write).await? {
         Written::Service(id) => {

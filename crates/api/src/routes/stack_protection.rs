@@ -60,9 +60,11 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
     let host_names = super::stack_host_names::of(api, stack, &nodes).await?;
     let asked = call.query.get("volumes").split_terminator(',');
     let is_admin = !crate::scope::is_deployer(&api.actor);
-    let own = claims
-        .iter()
-        .filter(|it| may_see && it.service.starts_with(&prefix));
+    let settings = history.as_ref().and_then(|it| it.settings.as_ref());
+    let own = claims.iter().filter(|claim| match settings {
+        Some(settings) => settings.volumes.iter().any(|it| it.name == claim.volume),
+        None => may_see && claim.service.starts_with(&prefix),
+    });
     let stretch = own
         .filter_map(|it| it.backups.as_ref()?.stretch())
         .max_by_key(|it| it.every);

@@ -1,26 +1,16 @@
-//! `/stacks`: the history of a stack, and the writes that change all its services together.
+//! `/stacks`: the history of a stack, and the writes that take all its services back or on together.
 
-use super::service_update::{self, new_spec};
 use super::services::{self, planned};
-use crate::auth::{self, SentCredentials};
-use crate::body::{self, Body, Update, json, malformed};
+use crate::body::{self, Body, json};
 use crate::convert::{self, stack as shown};
 use crate::router::Call;
-use crate::version::Version;
-use crate::{Api, ApiError, pins};
+use crate::{Api, ApiError};
 use api_types::stack as sent;
-use api_types::swarm_images::RESOLVE_IMAGE;
 use http::{Response, StatusCode};
+use model::Service;
 use model::control::{Query, TaskSelector, Write};
-use model::stack::{
-    DEFAULT_TIMEOUT, DeployedService, Stack, StackAction, StackDeploy, StackSource, StackWrite,
-};
-use model::{Service, ServiceSpec};
+use model::stack::{Stack, StackAction, StackWrite};
 use std::sync::Arc;
-use std::time::Duration;
-
-/// A version that no service has.
-const STALE: u64 = u64::MAX;
 
 /// The history and the services of a stack.
 pub(crate) async fn find(
@@ -63,166 +53,6 @@ pub(crate) async fn forget(call: Call, name: &str) -> Result<Response<Body>, Api
             .await?;
     }
     Ok(body::empty(StatusCode::NO_CONTENT))
-}
-
-/// A spec as the routes of single services read it, with the warnings about what was sent.
-fn spec_of(
-    body: Update,
-    old: Option<&Service>,
-    auth: &str,
-    version: Version,
-) -> Result<(ServiceSpec, Vec<String>), ApiError> {
-    let auth = match auth::of_text(auth)? {
-        SentCredentials::Auth(auth) => auth,
-        SentCredentials::Nothing => old.and_then(|it| it.spec.registry_auth.clone()),
-    };
-    let stored = old.map(Service::last_specs).unwrap_or_default();
-    let value = body.replacing(
-        stored
-            .into_iter()
-            .map(|it| convert::service_spec_out(it, false)),
-    )?;
-    if let Some(old) = old {
-        return new_spec(old, value, version, auth);
-    }
-    let (mut spec, warnings) =
-        services::first_spec(api_types::from_value(value).map_err(malformed)?)?;
-    spec.registry_auth = auth;
-    services::validate(&spec, &[])?;
-    Ok((spec, warnings))
-}
-
-/// Route `stack.deploy`: Removes, creates and updates services of a stack, all or none, and records a revision.
-/// - Query `resolveImage` (`bool`): Looks up again which images the names mean on the manager.
-/// - Query `dryRun` (`bool`): Only checks the request. The routes of the services predict the effects.
-/// - Query `whatIf` (`bool`): With `dryRun`, also predicts whether the loss of a host would do more harm afterwards.
-/// - Query `accept` (`String`): `unprotected` lets services lose or lack the protection of the stack.
-/// - Body (`stack::StackDeployRequest`)
-/// - Response 200 (`stack::StackDeployResponse`)
-/// - Response 501 (`ErrorResponse`): The stack is too large for a revision.
-pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
-    services::accept_risks(&mut call)?;
-    let dry_run = call.query.boolean("dryRun")?;
-    let (resolves, version) = (
-        call.query.boolean(RESOLVE_IMAGE)?,
-        service_update::api_version(&call),
-    );
-    let body = Update::read(&call.headers, call.body.detach()).await?;
-    let (request, specs): (sent::StackDeployRequest, _) = body.with_parts("Services", "Spec")?;
-    if specs.len() != request.services.len() {
-        return Err(ApiError::bad_request(
-            "each of Services needs a Spec, spelled exactly so",
-        ));
-    }
-    let timeout = match (request.atomic, u64::try_from(request.timeout)) {
-        (atomic, Ok(0)) => atomic.then_some(DEFAULT_TIMEOUT),
-        (true, Ok(nanos)) => Some(Duration::from_nanos(nanos)),
-        _ => {
-            return Err(ApiError::bad_request(
-                "Timeout needs Atomic, and cannot be negative",
-            ));
-        }
-    };
-    let api = &call.api;
-    let (_, before) = find(api, name).await?;
-    let (mut services, mut results) = (Vec::new(), Vec::new());
-    for (one, body) in request.services.into_iter().zip(specs) {
-        let name = one.spec.name;
-        let about = |error: ApiError| ApiError {
-            message: format!(
-                "service {}: {}",
-                model::audit::object_name(&name),
-                error.message
-            ),
-            ..error
-        };
-        let old = before
-            .iter()
-            .map(|it| &**it)
-            .find(|it| it.spec.name == name && one.version != 0);
-        let (mut spec, mut warnings) =
-            spec_of(body, old, &one.registry_auth, version).map_err(about)?;
-        let note = pins::settle(api, &mut spec, old, resolves, &one.built_image)
-            .await
-            .map_err(about)?;
-        warnings.extend(spec.schedule.as_ref().and_then(|it| it.warning()));
-        warnings.extend(super::routing::warning(api, old.map(|it| &*it.spec), &spec).await);
-        warnings.extend(note.as_ref().map(|it| it.message.clone()));
-        // The spec has parts of the copy that was read. The leader refuses it, unless this repeats an applied request.
-        let is_current = old.map_or(0, |it| it.meta.version) == one.version;
-        let (version, spec) = (if is_current { one.version } else { STALE }, Arc::new(spec));
-        let result = sent::StackServiceWritten {
-            name,
-            id: String::new(),
-            warnings,
-            image_note: note,
-        };
-        results.push((result, old, Arc::clone(&spec)));
-        services.push(DeployedService { version, spec });
-    }
-    let source = request.source.unwrap_or_default();
-    let plan = StackDeploy {
-        source: StackSource {
-            commit: source.commit,
-            is_dirty: source.dirty,
-            message: source.message,
-            record: (request.record.as_ref())
-                .map_or_else(String::new, |it| serde_json::json!(it).to_string()),
-        },
-        remove: request.remove,
-        services,
-        timeout,
-    };
-    let write = write(name, request.after, StackAction::Deploy(plan));
-    if dry_run {
-        let (mut warnings, mut worse) = (planned(api, write.clone()).await?.notes, None);
-        if call.query.boolean("whatIf")? {
-            match super::what_if::ask(
-                api,
-                Query::WorseAfter(Arc::clone(&api.actor), Box::new(write)),
-            )
-            .await
-            {
-                Ok(answer) => worse = answer,
-                Err(error) => warnings.push(format!(
-                    "WARNING: the loss of a host cannot be predicted: {error}"
-                )),
-            }
-        }
-        return Ok(json(&sent::StackDeployResponse {
-            warnings,
-            worse,
-            ..Default::default()
-        }));
-    }
-    api.write(write).await?;
-    let (stack, after) = find(api, name).await?;
-    for (result, old, spec) in &mut results {
-        if let Some(service) = after.iter().find(|it| it.spec.name == result.name) {
-            result.id = service.id.to_string();
-            let old = old.map(|it| &*it.spec);
-            result
-                .warnings
-                .extend(service_update::warnings_after(api, &service.id, old, spec).await);
-        }
-    }
-    let all = Vec::from_iter(after.iter().map(|it| (&it.id, &*it.spec)));
-    let mut warnings = Vec::new();
-    for ((_, spec), own) in all
-        .iter()
-        .zip(super::backup_labels::warnings(api, &all).await)
-    {
-        match results.iter_mut().find(|it| it.0.name == spec.name) {
-            Some((result, ..)) => result.warnings.extend(own),
-            None => warnings.extend(own),
-        }
-    }
-    Ok(json(&sent::StackDeployResponse {
-        worse: None,
-        warnings,
-        revision: shown::recorded(&stack, request.after),
-        services: results.into_iter().map(|it| it.0).collect(),
-    }))
 }
 
 /// Route `stack.rollback`: Returns all services of a stack to a revision, and records that as a new one.

@@ -11,6 +11,8 @@ use model::change::RequestId;
 use model::cluster::{Cluster, LabelledToken, RootCa, UnlockKey};
 use model::control::{ControlError, Found, Query, Selector, Write, WriteRequest, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
+use model::plan::WritePlan;
+use model::stack::{StackAction, StackWrite};
 use model::trust::Endorsement;
 use model::{Actor, Node, NodeId};
 use std::collections::BTreeSet;
@@ -88,8 +90,13 @@ impl Swarm for Scoped {
                 {
                     names.extend(stack.specs().map(|it| it.name.clone()));
                 }
-                if let Write::CreateService(spec) = &**write {
-                    names.insert(spec.name.clone());
+                match &**write {
+                    Write::CreateService(spec) => drop(names.insert(spec.name.clone())),
+                    Write::Stack(StackWrite {
+                        action: StackAction::Deploy(plan),
+                        ..
+                    }) => names.extend(plan.services.iter().map(|it| it.spec.name.clone())),
+                    _ => {}
                 }
             }
             _ => return self.refuse(),
@@ -161,11 +168,7 @@ impl Swarm for Scoped {
             copies.list = own.cloned().collect();
         }
         if let Some(plan) = &mut found.plan {
-            plan.start.retain(|it| names.contains(&it.service_name));
-            plan.stop.retain(|it| names.contains(&it.service_name));
-            plan.replace
-                .retain(|it| names.contains(&it.old.service_name));
-            plan.unplaced.retain(|it| names.contains(&it.service_name));
+            confine_plan(plan, &names);
         }
         Ok(found)
     }
@@ -262,4 +265,14 @@ impl Swarm for Scoped {
     async fn restore(&self, _: Restore) -> Result<Restored, ControlError> {
         self.refuse()
     }
+}
+
+/// Leaves only the tasks of the services with these names.
+fn confine_plan(plan: &mut WritePlan, names: &BTreeSet<String>) {
+    plan.start.retain(|it| names.contains(&it.service_name));
+    plan.stop.retain(|it| names.contains(&it.service_name));
+    plan.replace
+        .retain(|it| names.contains(&it.old.service_name));
+    plan.unplaced.retain(|it| names.contains(&it.service_name));
+    plan.parts.iter_mut().for_each(|it| confine_plan(it, names));
 }

@@ -544,6 +544,7 @@ fn plan() -> WritePlan {
         unchanged: 4,
         notes: vec!["it pauses".into()],
         fails: true,
+        ..WritePlan::default()
     }
 }
 

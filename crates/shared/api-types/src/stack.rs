@@ -6,6 +6,7 @@ use crate::service::ServiceSpec;
 use crate::stack_record::{StackRecord, StackVolumes};
 use crate::starling::{Difference, DryRunPlan};
 use crate::swarm_images::ImageNote;
+use notation::stack_volumes::Origin;
 
 go_json! {
     /// An entry of the response to `GET /stacks`.
@@ -76,8 +77,36 @@ go_json! {
         rollback_to: u64 = "RollbackTo",
         /// The IDs of the secrets and configs that these revisions need.
         kept: Vec<String> = "Kept",
-        /// For a stack without services whose volumes have claims, the options that its next deploy continues.
-        removed: Option<StackOptions> = "Removed" omitempty,
+        /// They stay after `stack rm`, while one of the volumes has a claim. Absent under a hold.
+        settings: Option<StackSettings> = "Settings" omitempty,
+    }
+
+    /// What the next deploy of a stack continues.
+    pub struct StackSettings {
+        options: StackOptions = "Options",
+        /// The named volumes that its services mount, and those that they have mounted and that still have claims.
+        volumes: Vec<StackVolume> = "Volumes",
+    }
+
+    /// A volume of a stack.
+    pub struct StackVolume {
+        /// Its name, or the template of several names.
+        name: String = "Name",
+        /// If it replaces a directory of the project, that path.
+        directory: Option<String> = "Directory" omitempty,
+        /// If it replaces an anonymous volume, the name of that service.
+        service: String = "Service" omitempty,
+        /// The path of that anonymous volume.
+        target: String = "Target" omitempty,
+        mounts: Vec<StackMount> = "Mounts" omitempty,
+    }
+
+    /// Where a service has a volume.
+    pub struct StackMount {
+        service: String = "Service",
+        target: String = "Target",
+        subpath: String = "Subpath" omitempty,
+        is_writable: bool = "Writable" omitempty,
     }
 
     /// The flags of `stack deploy` that a stack remembers.
@@ -163,6 +192,8 @@ go_json! {
         services: Vec<StackServiceWrite> = "Services",
         /// The names of the services to remove, if possible only once the revision has succeeded.
         remove: Vec<String> = "Remove" omitempty,
+        /// The names of the services that have left the files, and stay. No other may begin to write to their protected volumes.
+        orphans: Vec<String> = "Orphans" omitempty,
         /// Whether the leader returns the stack if a service fails, or after the timeout.
         atomic: bool = "Atomic" omitempty,
         /// With `Atomic`, in nanoseconds, from 1 second to 24 hours; 0 is 10 minutes.
@@ -182,15 +213,17 @@ go_json! {
         /// The ID of the image that this deploy has built on the manager, whatever its name means by now, or of one
         /// to which a service of the caller is pinned.
         built_image: String = "BuiltImage" omitempty,
+        /// In a dry run: the service counts as written only if it gets another image, or, unless it is a job, other credentials.
+        if_changed: bool = "IfChanged" omitempty,
     }
 
     /// The response to a deploy.
     pub struct StackDeployResponse {
         /// The new revision, or the last one if the deploy has changed nothing.
         revision: u64 = "Revision",
-        /// In the order of the request.
+        /// In the order of the request. A dry run lists none while the leader runs 0.7.0.
         services: Vec<StackServiceWritten> = "Services",
-        /// Those about the services that the request leaves unchanged; in a dry run, what those of single services miss.
+        /// Those about the services that the request leaves unchanged; in a dry run, those about several services.
         warnings: Vec<String> = "Warnings" omitempty,
         /// Only with `whatIf`: the effects of losing a host that the deploy adds or worsens.
         worse: Option<crate::what_if::WhatIf> = "Worse" omitempty,
@@ -203,6 +236,8 @@ go_json! {
         /// They include the message of the note.
         warnings: Vec<String> = "Warnings" omitempty,
         image_note: Option<ImageNote> = "ImageNote" omitempty,
+        /// In a dry run, the effects on its tasks.
+        plan: Option<DryRunPlan> = "Plan" omitempty,
     }
 
     /// The response to a rollback and to its dry run.
@@ -226,6 +261,20 @@ go_json! {
         services: Vec<String> = "Services",
         /// In a dry run, the effects on tasks.
         plan: Option<DryRunPlan> = "Plan" omitempty,
+    }
+}
+
+impl StackVolume {
+    /// What it stands for in the Compose files.
+    pub fn origin(&self) -> Origin {
+        match &self.directory {
+            Some(path) => Origin::Directory(path.clone()),
+            None if self.service.is_empty() => Origin::Named,
+            None => Origin::Anonymous {
+                service: self.service.clone(),
+                target: self.target.clone(),
+            },
+        }
     }
 }
 

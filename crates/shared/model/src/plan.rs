@@ -22,6 +22,11 @@ pub struct WritePlan {
     pub notes: Vec<String>,
     /// Whether tasks would be left without a node, or an update would not complete.
     pub fails: bool,
+    /// For a deploy, the part of each service that it writes, in the order of the request. The notes about a service are
+    /// only there. What the deploy does to other services counts for the first.
+    pub parts: Vec<WritePlan>,
+    /// In such a part, the name of its service.
+    pub service: String,
 }
 
 /// A task that would start or stop.

@@ -6,17 +6,20 @@ mod history;
 pub mod host_name;
 mod restore;
 mod rollback;
+mod settings;
 mod switches;
 
 pub use history::*;
 pub use restore::{MAX_RESTORED_VOLUMES, RestorePhase, RestoredVolume, StackRestore};
 pub use rollback::RollbackStep;
+pub use settings::{Claims, Origin, StackMount, StackOptions, StackSettings, StackVolume};
 pub use switches::{switched_volume, switches};
 
 use crate::actor::STACK_LABEL;
 use crate::task::Placement;
 use crate::{Labels, Mode, ServiceSpec};
 use notation::mounts::{HOST_LABEL, SHARED_HOST};
+pub use notation::stack_options::is_protected;
 
 /// An admin's label for a network, secret, config or volume. It lists the stacks whose deployers may use the object,
 /// separated by commas, or is `*` for all.

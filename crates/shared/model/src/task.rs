@@ -618,6 +618,8 @@ pub struct ContainerDetails {
     pub probe_interval: Option<Duration>,
     /// Whether it can write to a volume, including one that its image declares.
     pub has_writable_volume: bool,
+    /// How many of those volumes are anonymous.
+    pub anonymous_volumes: u32,
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ pub mod reference;
 pub mod release;
 pub mod runs;
 pub mod stack_options;
+pub mod stack_volumes;
 pub mod stores;
 pub mod template;
 pub mod text;

@@ -44,6 +44,11 @@ pub struct StackOptions {
     pub accepted: Texts,
 }
 
+/// Whether a service with these labels, or one of its tasks, belongs to a protected stack.
+pub fn is_protected(labels: &Texts) -> bool {
+    labels.get(PROTECTED_LABEL).is_some_and(|it| it != "false")
+}
+
 impl StackOptions {
     /// Reads the names and labels of a stack's services. If they disagree, the first one that has a label counts.
     pub fn of<'a>(services: impl Iterator<Item = (&'a String, &'a Texts)> + Clone) -> StackOptions {
@@ -56,7 +61,9 @@ impl StackOptions {
             services.clone().filter_map(own).collect()
         };
         StackOptions {
-            protect: label(PROTECTED_LABEL).filter(|it| *it != "false").cloned(),
+            protect: (services.clone())
+                .find(|(_, labels)| is_protected(labels))
+                .map(|(_, labels)| labels[PROTECTED_LABEL].clone()),
             spread: label(HOST_LABEL).is_some_and(|it| it == ANY_HOST),
             backup_every: label(BACKUP_EVERY_LABEL).cloned(),
             absolute_volumes: label(ABSOLUTE_VOLUMES_LABEL).is_some(),

@@ -101,11 +101,15 @@ pub fn status(view: &ContainerView) -> ContainerStatus {
 }
 
 fn details(view: &ContainerView) -> ContainerDetails {
-    let mut mounts = view.record.config.mounts.iter();
+    let mounts = view.record.config.mounts.iter().filter(|it| !it.read_only);
+    let mut volumes = mounts.filter_map(|mount| match &mount.kind {
+        MountKind::Volume(volume) => Some(volume),
+        _ => None,
+    });
     ContainerDetails {
         probe_interval: view.record.process.probe.as_ref().map(Probe::interval),
-        has_writable_volume: mounts
-            .any(|mount| !mount.read_only && matches!(mount.kind, MountKind::Volume(_))),
+        anonymous_volumes: volumes.clone().map(|it| u32::from(it.anonymous)).sum(),
+        has_writable_volume: volumes.next().is_some(),
         // The agent watches the ports.
         ..ContainerDetails::default()
     }

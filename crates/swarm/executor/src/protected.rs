@@ -2,7 +2,7 @@
 
 use engine::{ContainerConfig, Engine, Injected, MountKind, MountPoints, NetworkMode, VolumeError};
 use model::assignment::AssignedTask;
-use notation::mounts::{DIRECTORY_LABEL, PROTECTED_LABEL};
+use notation::mounts::DIRECTORY_LABEL;
 
 pub(crate) fn adapt(
     engine: &Engine,
@@ -11,7 +11,7 @@ pub(crate) fn adapt(
     injected: &mut Injected,
 ) {
     // Makers ask for generous limits, and a host that is itself a container cannot raise its own.
-    if task.service_labels.contains_key(PROTECTED_LABEL) {
+    if model::stack::is_protected(&task.service_labels) {
         for name in engine::lower_ulimits(&mut config.ulimits) {
             tracing::warn!(service = %task.service_name, name, "a ulimit is lowered to this host's");
         }

@@ -7,7 +7,6 @@ use crate::facts::is_well;
 use crate::volumes::backups::failed_over_at;
 use model::network::QUEUE_TIME;
 use model::{Claim, Feature, Node, NodeState, ServiceId, Task, TaskState};
-use notation::mounts::PROTECTED_LABEL;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use store::{Changed, Event, Store};
@@ -53,7 +52,7 @@ fn is_on_its_way(view: &Store, task: &Task) -> bool {
     let is_stuck = || {
         status.state < TaskState::Assigned
             && !status.error.is_empty()
-            && !task.service_labels.contains_key(PROTECTED_LABEL)
+            && !model::stack::is_protected(&task.service_labels)
             && !view.claims_of(task).iter().any(|it| comes_back(it, task))
     };
     status.state < TaskState::Running

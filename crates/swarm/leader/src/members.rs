@@ -2,7 +2,6 @@
 
 use model::stack::{self, host_name};
 use model::{Network, Node, NodeState, Task};
-use notation::mounts::PROTECTED_LABEL;
 use notation::template::service::expand;
 
 /// The DNS names that lead to this task whether or not it serves. The first is the name of its addresses, and the last is used in SRV
@@ -49,7 +48,7 @@ fn compose_names<'a>(
 ) -> Option<[String; 2]> {
     let labels = &task.service_labels;
     let is_replica = task.slot != 0 && task.spec.one_off_of().is_none();
-    let stack = stack::of(labels).filter(|_| is_replica && labels.contains_key(PROTECTED_LABEL))?;
+    let stack = stack::of(labels).filter(|_| is_replica && stack::is_protected(labels))?;
     let own = task.service_name.strip_prefix(stack)?.strip_prefix('_')?;
     // Only the alias has the dots of the service's key in the file.
     let key = aliases.find(|it| it.replace('.', "-") == own)?;

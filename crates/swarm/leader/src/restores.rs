@@ -1,4 +1,9 @@
-//! Chooses the next step of a [restore](StackRestore) from the swarm's state. The caller carries it out.
+//! Decides all about a [restore](StackRestore): [`next`] chooses a step from the swarm's state, and a [`Runner`] concludes it.
+//! In between, the caller only sends that step's request to a host.
+
+mod runner;
+
+pub use runner::{Outcome, Runner, given_up, stranded};
 
 use model::control::Found;
 use model::stack::{RestorePhase, RestoredVolume, StackRestore};

@@ -14,7 +14,6 @@ use model::stack::{self, StackAction};
 use model::volume::claim::LocalVolume;
 use model::volume::storage::{Declared, Storage};
 use model::{Change, Mode, Service, ServiceId, ServiceSpec, Timestamp};
-use notation::mounts::PROTECTED_LABEL;
 use notation::writers::{Program, WRITES_WITH_LABEL, lists};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +27,7 @@ struct Writer {
     spec: Arc<ServiceSpec>,
     /// The services of one deploy have the same.
     created_at: Timestamp,
-    /// Whether a deploy has pruned it, and has then failed.
+    /// Whether it has left its stack's files: the request says so, or a deploy has pruned it, and has then failed.
     has_left: bool,
     volumes: Volumes,
 }
@@ -43,7 +42,7 @@ pub enum Conflict {
 }
 
 pub(crate) fn asks_for_protection(spec: &ServiceSpec) -> bool {
-    spec.asks_for_protection() || spec.labels.contains_key(PROTECTED_LABEL)
+    spec.asks_for_protection() || stack::is_protected(&spec.labels)
 }
 
 /// A stopped service does not count, because a restore must be able to start all that it has stopped.
@@ -187,33 +186,31 @@ impl Proposed {
 pub(crate) struct Check {
     /// The services that the request writes or prunes.
     names: BTreeSet<String>,
-    is_deploy: bool,
-    sees_renames: bool,
+    /// For a deploy, the services that have left the files, and stay.
+    orphans: Option<BTreeSet<String>>,
 }
 
 impl Check {
     /// `None` for a write that is not checked.
-    pub(crate) fn of(write: &Write, is_dry_run: bool) -> Option<Check> {
-        let (names, is_deploy) = match write {
+    pub(crate) fn of(write: &Write) -> Option<Check> {
+        let (names, orphans) = match write {
             Write::CreateService(spec) | Write::UpdateService { spec, .. } => {
-                (BTreeSet::from([spec.name.clone()]), false)
+                (BTreeSet::from([spec.name.clone()]), None)
             }
             Write::Stack(write) => {
                 let StackAction::Deploy(plan) = &write.action else {
                     return None;
                 };
                 let written = plan.services.iter().map(|it| &it.spec.name);
-                (written.chain(&plan.remove).cloned().collect(), true)
+                let orphans = plan.source.orphans.iter().cloned().collect();
+                (
+                    written.chain(&plan.remove).cloned().collect(),
+                    Some(orphans),
+                )
             }
             _ => return None,
         };
-        // A deploy first tries each service alone, also if it is going to prune the one that a new service replaces.
-        let sees_renames = !(is_dry_run && matches!(write, Write::CreateService(_)));
-        Some(Check {
-            names,
-            is_deploy,
-            sees_renames,
-        })
+        Some(Check { names, orphans })
     }
 
     /// Checks the `changes` of the request against the state, and against the writers that other requests have proposed.
@@ -234,14 +231,15 @@ impl Check {
             return Ok(added);
         }
         // A deploy writes only the services of its file.
-        (added.iter_mut()).for_each(|it| it.writer.has_left &= !self.is_deploy);
+        (added.iter_mut()).for_each(|it| it.writer.has_left &= self.orphans.is_none());
         let volumes = added.iter().flat_map(|it| it.writer.volumes.keys());
         let volumes = BTreeSet::from_iter(volumes.map(String::as_str));
         let is_other = |spec: &ServiceSpec| !self.names.contains(&spec.name);
         let view = context.view;
         let stored = view.services().filter(|it| is_other(&it.spec));
         let stored = stored.filter_map(|it| Writer::stored(view, it, &|it| volumes.contains(it)));
-        for other in stored {
+        for mut other in stored {
+            other.has_left |= self.orphans.iter().any(|it| it.contains(&other.spec.name));
             self.beside(context, &added, &other)?;
         }
         for other in in_flight.filter(|it| is_other(&it.writer.spec)) {
@@ -258,7 +256,6 @@ impl Check {
     ) -> Result<(), Rejected> {
         for new in added {
             let conflict = new.writer.conflict(other);
-            let conflict = conflict.filter(|it| self.sees_renames || *it != Conflict::Renamed);
             if let Some((conflict, volume)) = conflict.and_then(|it| Some((it, new.joins(other)?)))
             {
                 let named = Some(&*other.spec).filter(|it| context.may_name_spec(it));
@@ -279,7 +276,7 @@ fn refusal(new: &str, volume: &str, other: Option<&ServiceSpec>, conflict: Confl
     let cure = match conflict {
         Conflict::OtherStack => format!("{another}, or remove {name}"),
         Conflict::Renamed => {
-            "remove the one that has left the file, as `stack deploy --prune` does".into()
+            "remove the one that has left the file, as a deploy does with `--prune`".into()
         }
     };
     format!(

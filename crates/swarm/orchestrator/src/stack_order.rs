@@ -12,7 +12,6 @@ use model::{
     Change, Claim, DesiredState, NodeId, NodeState, Service, ServiceId, SlotKey, Task, TaskState,
     Timestamp, stack,
 };
-use notation::mounts::PROTECTED_LABEL;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +26,7 @@ const OPEN: Timestamp = Timestamp(i64::MAX);
 
 fn protected_stack(service: &Service) -> Option<&str> {
     let labels = &service.spec.labels;
-    stack::of(labels).filter(|_| labels.contains_key(PROTECTED_LABEL))
+    stack::of(labels).filter(|_| stack::is_protected(labels))
 }
 
 /// The stack in whose order the service's tasks start and stop.

@@ -5,21 +5,21 @@ use model::container::{Mount, MountKind};
 use model::problem::Problem;
 use model::volume::storage::{DISPOSABLE_MOUNTS_LABEL, Declared, Storage};
 use model::{Service, Task};
-use notation::mounts::PROTECTED_LABEL;
 use std::sync::Arc;
 use store::Store;
 
-/// Whether the task's container writes to a volume that its spec lacks. Beside another volume, the node's report does
-/// not tell.
+/// Whether the task's container writes to a volume that its spec lacks.
 fn has_volume_of_image(task: &Task) -> bool {
     let details = task
         .status
         .container
         .as_ref()
         .and_then(|it| it.details.as_ref());
-    let is_written = |it: &Mount| !it.read_only && matches!(it.kind, MountKind::Volume(_));
-    details.is_some_and(|it| it.has_writable_volume)
-        && !task.spec.container.mounts.iter().any(is_written)
+    let mounts = task.spec.container.mounts.iter();
+    let own = mounts.filter(|it| {
+        !it.read_only && it.source.is_empty() && matches!(it.kind, MountKind::Volume(_))
+    });
+    details.is_some_and(|it| it.anonymous_volumes as usize > own.count())
 }
 
 pub(crate) fn of_service(view: &Store, service: &Service, tasks: &[Arc<Task>]) -> Option<Problem> {
@@ -27,7 +27,7 @@ pub(crate) fn of_service(view: &Store, service: &Service, tasks: &[Arc<Task>]) -
     // `--protect` has named each volume that is not a cache.
     if spec.mode.is_job()
         || view.is_disposable(&service.id)
-        || spec.labels.contains_key(PROTECTED_LABEL)
+        || model::stack::is_protected(&spec.labels)
     {
         return None;
     }
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn a_volume_of_the_spec_or_the_image_counts_unless_it_is_named_or_disposable() {
-        let said = |edit: fn(&mut ServiceSpec), has_writable_volume: bool| {
+        let said = |edit: fn(&mut ServiceSpec), anonymous_volumes: u32| {
             let (mut store, mut spec) = (swarm(), crate::labels::tests::service("db", 1, "data"));
             edit(&mut spec);
             let (id, spec) = ("s".into(), spec.into());
@@ -79,7 +79,7 @@ mod tests {
             let mut task = Task::clone(store.tasks().next().unwrap());
             task.status.container = Some(ContainerStatus {
                 details: Some(ContainerDetails {
-                    has_writable_volume,
+                    anonymous_volumes,
                     ..ContainerDetails::default()
                 }),
                 ..ContainerStatus::default()
@@ -93,13 +93,16 @@ mod tests {
                 .clear();
         }
         let bare = |spec: &mut ServiceSpec| Arc::make_mut(&mut spec.task).container.mounts.clear();
-        assert!(said(unnamed, true).contains("anonymous volume at /mnt/data"));
-        assert!(said(bare, true).contains("that its image declares"));
-        assert_eq!(said(bare, false) + &said(|_| {}, true), "");
+        assert!(said(unnamed, 1).contains("anonymous volume at /mnt/data"));
+        for edit in [bare, |_: &mut ServiceSpec| {}] {
+            assert!(said(edit, 1).contains("that its image declares"));
+        }
+        assert_eq!(said(bare, 0) + &said(|_| {}, 0), "");
         let disposable = |spec: &mut ServiceSpec| {
             unnamed(spec);
             (spec.labels).insert(DISPOSABLE_MOUNTS_LABEL.into(), "/mnt/data".into());
         };
-        assert_eq!(said(disposable, true), "");
+        assert_eq!(said(disposable, 1), "");
+        assert!(said(disposable, 2).contains("that its image declares"));
     }
 }

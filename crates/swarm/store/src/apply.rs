@@ -11,11 +11,11 @@ mod network;
 mod node;
 mod notify;
 mod reboots;
-mod removed_stack;
 mod routing;
 mod secret_or_config;
 mod service;
 mod stack;
+mod stack_settings;
 mod standbys;
 mod task;
 mod times;
@@ -183,9 +183,8 @@ impl Run<'_> {
             }
         }
         self.follow_new_stacks();
-        self.follow_removals(changes)?;
-        self.follow_claims();
-        Ok(())
+        self.follow_settings(changes);
+        self.follow_removals(changes)
     }
 
     fn one(&mut self, change: &Change) -> Result<(), Refusal> {

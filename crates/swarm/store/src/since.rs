@@ -35,5 +35,5 @@ pub(crate) const RELOCATIONS: u32 = 8;
 pub(crate) const SPARE_COPIES: u32 = 8;
 /// A task records how long it took to start.
 pub(crate) const START_TIMES: u32 = 8;
-/// A stack stays without its services while one of its volumes has a claim.
-pub(crate) const REMOVED_STACKS: u32 = 9;
+/// A stack has settings, and stays without its services while one of its volumes has a claim.
+pub(crate) const STACK_SETTINGS: u32 = 9;

@@ -111,7 +111,8 @@ fn stack(stack: &Stack) -> u64 {
         .revisions
         .iter()
         .map(|it| OBJECT + length(&it.failure));
-    OBJECT + revisions.chain(stack.specs().map(spec)).sum::<u64>()
+    let settings = stack.settings.as_ref().map_or(0, length);
+    OBJECT + settings + revisions.chain(stack.specs().map(spec)).sum::<u64>()
 }
 
 fn task(task: &Task) -> u64 {

@@ -15,6 +15,7 @@ mod schedule;
 mod secrets_and_configs;
 mod service;
 mod stops;
+mod trial;
 mod writers;
 
 pub use mounts::{unmounted_volumes, unprotected};
@@ -22,7 +23,7 @@ pub use networks::{WantedNetwork, is_predefined};
 pub use plan::{Action, DeployPlan, Found, Image, Step, plan};
 pub use secrets_and_configs::{Kind, WantedSecretOrConfig};
 pub use service::host_wait;
-pub use writers::{ensure_restored_are_used, newly_named};
+pub use writers::{ensure_no_orphan_is_joined, ensure_restored_are_used, newly_named};
 
 use api_types::service::ServiceSpec;
 

@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api_types::routing::route_name;
 use api_types::service::{PortConfig, Service, ServiceSpec};
 use api_types::starling::{Change, Difference, StarlingServiceSpec};
 use api_types::swarm::Platform;
 
-use super::{Kind, PLATFORM, Stack, compare, names, writers};
+use super::{Kind, PLATFORM, Stack, compare, names, trial, writers};
 use crate::{Error, Texts, Warning, routes};
 
 /// The current state of a stack in the cluster and the registries.
@@ -79,7 +78,7 @@ pub struct Step {
     pub action: Action,
     /// The desired spec.
     pub spec: ServiceSpec,
-    /// The spec for the daemon to validate before anything changes. It omits what earlier steps create or free.
+    /// The spec for the daemon to validate before anything changes. It omits the networks, secrets and configs that do not exist yet.
     pub trial: ServiceSpec,
 }
 
@@ -118,9 +117,6 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
         }
     }
     plan.orphans.sort();
-    if !prunes && let Some(loss) = writers::joining(stack, &found.services).first() {
-        return Err(Error::new(loss.lines().join("\n  ")));
-    }
     for wanted in &stack.services {
         let name = &wanted.name;
         holders.retain(|_, (holder, _)| *holder != name);
@@ -170,7 +166,7 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
         };
         plan.steps.push(Step {
             action,
-            trial: trial(spec.clone(), found),
+            trial: trial::in_deploy(&spec, found),
             spec,
         });
     }
@@ -224,14 +220,14 @@ fn ports(spec: &ServiceSpec) -> impl Iterator<Item = &PortConfig> {
 }
 
 /// The ports that only one service can have.
-fn ingress(spec: &ServiceSpec) -> impl Iterator<Item = (u32, &str)> {
+pub(super) fn ingress(spec: &ServiceSpec) -> impl Iterator<Item = (u32, &str)> {
     ports(spec)
         .filter(|it| it.publish_mode != "host")
         .map(|it| (it.published_port, it.protocol.as_str()))
 }
 
 /// The hosts and paths that only one service can have.
-fn route_keys(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+pub(super) fn route_keys(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     routes::of(&spec.labels).map(|it| routes::key(it.1))
 }
 
@@ -355,46 +351,4 @@ fn action(current: &Service, spec: &mut ServiceSpec, found: &Found) -> Result<Ac
         Some(why) => Action::Retry(why),
         None => Action::Keep,
     })
-}
-
-fn trial(mut spec: ServiceSpec, found: &Found) -> ServiceSpec {
-    let whole = spec.clone();
-    let others = found
-        .services
-        .iter()
-        .filter(|it| it.spec.name != whole.name);
-    let freed_routes: BTreeSet<_> = others.clone().flat_map(|it| route_keys(&it.spec)).collect();
-    let freed: BTreeSet<_> = others.flat_map(|it| ingress(&it.spec)).collect();
-    if let Some(endpoint) = &mut spec.endpoint_spec {
-        endpoint
-            .ports
-            .retain(|it| !freed.contains(&(it.published_port, &it.protocol)));
-    }
-    let task = &mut spec.task_template;
-    task.networks
-        .retain(|it| found.networks.values().any(|id| *id == it.target));
-    let container = task.container_spec.get_or_insert_default();
-    container.secrets.retain(|it| !it.secret_id.is_empty());
-    container.configs.retain(|it| !it.config_id.is_empty());
-    // The omitted parts would cause the tasks to be replaced.
-    if spec != whole && spec.schedule().is_none() {
-        spec.task_template.force_update = whole.task_template.force_update.wrapping_add(1);
-    }
-    let is_new = |name: &str| {
-        let mut versions = found.secrets_and_configs.iter();
-        versions.any(|((kind, _), it)| *kind == Kind::Secret && it.0 == name && it.1.is_empty())
-    };
-    spec.labels.retain(|label, text| {
-        // Without its `cert`, a route would disagree with those of other services for its host.
-        let fields = routes::fields(text).into_iter();
-        let has_new_cert = fields
-            .filter_map(|it| routes::option(it, "cert"))
-            .any(is_new);
-        route_name(label).is_none() || !(has_new_cert || freed_routes.contains(&routes::key(text)))
-    });
-    routes::rename_secrets(&mut spec.labels, |name| {
-        (!is_new(name)).then(|| name.to_owned())
-    });
-    spec.starling.get_or_insert_default().depends_on = Change::Clear;
-    spec
 }

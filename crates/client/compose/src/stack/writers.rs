@@ -1,5 +1,4 @@
-//! The writers of a stack's protected volumes. The managers refuse those of other stacks, but only the client knows which
-//! services the files have.
+//! What only the files tell about the writers of a stack's protected volumes. The leader refuses a second one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +8,8 @@ use api_types::starling::VolumeClaim;
 use notation::mounts::PROTECTED_LABEL;
 use notation::writers::{Program, WRITES_WITH_LABEL, lists};
 
-use super::Stack;
-use super::protect::{Loss, needs_claim};
+use super::protect::needs_claim;
+use super::{DeployPlan, Found, Stack, Step};
 use crate::Error;
 use crate::Project;
 
@@ -75,30 +74,24 @@ pub(super) fn with_twins(stack: &Stack, spec: &ServiceSpec) -> ServiceSpec {
     labelled
 }
 
-/// The services that would begin to write to a protected volume of a `deployed` one that has left the files, and stays.
-pub(super) fn joining(stack: &Stack, deployed: &[Service]) -> Vec<Loss> {
-    let deployed = || deployed.iter().map(|it| &it.spec);
-    let is_wanted = |name: &String| {
-        stack.disabled.contains(name) || stack.services.iter().any(|it| it.name == *name)
-    };
-    let mut all = Vec::new();
-    for orphan in deployed().filter(|it| !is_wanted(&it.name)) {
-        for spec in &stack.services {
-            let had = deployed().find(|it| it.name == spec.name).map(written);
+/// For a deploy that is not sent as a whole, so that the leader cannot learn which services have left the files.
+///
+/// # Errors
+/// Fails if a service would begin to write to a protected volume of one of the plan's orphans.
+pub fn ensure_no_orphan_is_joined(plan: &DeployPlan, found: &Found) -> Result<(), Error> {
+    for Service { spec: orphan, .. } in plan.orphans.iter().filter_map(|it| found.service(it)) {
+        for Step { spec, .. } in &plan.steps {
+            let had = found.service(&spec.name).map(|it| written(&it.spec));
             let is_new = |name: &&String| had.as_ref().is_none_or(|it| !it.contains_key(*name));
             if let Some(volume) = shared(spec, orphan).into_iter().find(is_new) {
-                let (new, old) = (&spec.name, &orphan.name);
-                all.push(Loss::new(
-                    format!("{new} would be a second writer of the protected volume {volume}, beside {old}, which has left the files"),
-                    vec![
-                        format!("add `--prune`, which removes {old}"),
-                        format!("give {new} the label {WRITES_WITH_LABEL}={old}, if both may write at once"),
-                    ],
-                ));
+                return Err(Error::new(format!(
+                    "{} would be a second writer of the protected volume {volume}, beside {}, which has left the files: remove that, or add `--prune`",
+                    spec.name, orphan.name
+                )));
             }
         }
     }
-    all
+    Ok(())
 }
 
 /// The volumes of the files that the stack begins to mount under a name that is not derived from its own, by their keys.

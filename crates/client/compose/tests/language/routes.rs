@@ -74,8 +74,13 @@ fn a_route_moves_in_any_order_and_has_one_service() {
         ..Found::default()
     };
     let plan = stack::plan(&with("http://z", "https://x/"), &found, false).unwrap();
-    assert!(plan.steps[0].trial.labels.contains_key(LABEL));
-    assert!(!plan.steps[1].trial.labels.contains_key(LABEL));
+    let has_route = |at: usize| {
+        plan.steps[at]
+            .trial_alone(&found)
+            .labels
+            .contains_key(LABEL)
+    };
+    assert!(has_route(0) && !has_route(1) && plan.steps[1].trial.labels.contains_key(LABEL));
     assert_eq!(plan.needs_revision, None);
     for b in ["http://z", "http://x"] {
         let plan = stack::plan(&with("http://y", b), &found, false).unwrap();

@@ -34,7 +34,11 @@ fn plan(before: &str, after: &str, prunes: bool) -> Result<DeployPlan, String> {
         services: deployed(convert(before, "").1),
         ..Found::default()
     };
-    stack::plan(&convert(after, "").1, &found, prunes).map_err(|it| it.to_string())
+    let plan = stack::plan(&convert(after, "").1, &found, prunes).map_err(|it| it.to_string())?;
+    if !prunes {
+        stack::ensure_no_orphan_is_joined(&plan, &found).map_err(|it| it.to_string())?;
+    }
+    Ok(plan)
 }
 
 fn writer(name: &str, image: &str, more: &str) -> String {

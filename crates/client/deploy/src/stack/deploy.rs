@@ -7,9 +7,9 @@ use compose::stack::{self, DeployPlan, Stack};
 use compose::{Project, Warning};
 
 use super::builds::Builds;
-use super::survey::{self, Survey};
+use super::survey::{self, Deployed, Survey};
 use super::taken::{self, Taken};
-use super::{DeployArgs, about, history, label, outcome, protect, trial, warnings, write};
+use super::{DeployArgs, about, label, outcome, protect, trial, warnings, write};
 use crate::project::{self, Disk, invalid};
 use api_types::stack_record::StackRecord;
 use client::{Error, Result};
@@ -39,9 +39,7 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
 
 async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
     label(&args.stack)?;
-    let mut args = args.clone();
-    let (project, is_protected) = super::load::project(session, &mut args).await?;
-    let args = &args;
+    let (project, deployed) = super::load::project(session, args).await?;
     // The file may have been found in a parent directory.
     if args.files.compose_file.is_empty() {
         session
@@ -56,7 +54,7 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
     let unbuilt = Vec::from_iter(remarks.extract_if(.., |it| keys.contains(&it.about)));
     project::warn(session, &remarks);
     // A mistake in the files is reported even without a daemon.
-    is_protected?;
+    let mut deployed = deployed?;
     let (taken, mut source) = match &args.images_from {
         Some(from) => taken::find(session, from, &mut stack, &built).await?,
         None => (
@@ -79,7 +77,7 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
             session,
             args,
             &project,
-            stack.clone(),
+            (stack.clone(), deployed),
             (&built, &unbuilt),
             &taken,
         )
@@ -101,6 +99,7 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
         session
             .console
             .line_err("The manager of the build is lost: building again.");
+        deployed = Deployed::read(session, args).await?;
     };
     let revision = write::services(
         session,
@@ -142,9 +141,7 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
 
 /// The swarm as a deploy finds it, once its images are built.
 struct Built {
-    /// The last revision.
-    after: Option<u64>,
-    deployed: Vec<Service>,
+    deployed: Deployed,
     options: Options,
     /// The keys of the services that were built, or would be in a dry run.
     keys: Vec<String>,
@@ -158,16 +155,15 @@ async fn build(
     args: &DeployArgs,
     (project, stack): (&Project, &Stack),
     (buildable, unbuilt): (&[String], &[Warning]),
-    taken: &Taken,
+    (mut deployed, taken): (Deployed, &Taken),
 ) -> Result<Built> {
-    let mut after = last_revision(session, args).await?;
-    // This also keeps a build from being wasted on a worker.
-    let mut deployed = survey::deployed(session, args).await?;
-    super::backup::ensure_restored_are_used(session, project, stack, &deployed).await?;
+    super::backup::ensure_restored_are_used(session, project, stack, &deployed.services).await?;
     let options = args.protect.options(project, stack, &deployed)?;
     let keys = match (args.build, &args.images_from, options.mode) {
         (true, ..) => buildable.to_vec(),
-        (_, None, Some(_)) => protect::unbuilt(session, project, buildable, &deployed).await,
+        (_, None, Some(_)) => {
+            protect::unbuilt(session, project, buildable, &deployed.services).await
+        }
         _ => Vec::new(),
     };
     let is_built = |it: &&Warning| {
@@ -182,8 +178,8 @@ async fn build(
     if !keys.is_empty() && !args.dry_run {
         warnings::flush(session);
         ids = crate::compose::build_for_stack(session, project, keys.clone(), args.quiet).await?;
-        after = last_revision(session, args).await?;
-        deployed = survey::deployed(session, args).await?;
+        // Somebody may have changed the stack during the build.
+        deployed = Deployed::read(session, args).await?;
     }
     let images = buildable.iter().map(|it| project.image_of(it));
     let mut builds = Builds::new(images, ids, taken.clone());
@@ -194,7 +190,6 @@ async fn build(
             .chain(args.rehearsal.images()),
     );
     Ok(Built {
-        after,
         deployed,
         options,
         keys,
@@ -211,6 +206,7 @@ pub(super) struct Tried {
     pub(super) survey: Survey,
     pub(super) plan: DeployPlan,
     pub(super) outcomes: trial::Outcomes,
+    pub(super) whole: trial::Whole,
     /// The last revision.
     pub(super) after: Option<u64>,
     /// The keys of the services that were built, or would be in a dry run.
@@ -225,7 +221,6 @@ async fn try_out(
     built: Built,
 ) -> Result<Tried> {
     let Built {
-        after,
         deployed,
         options,
         keys,
@@ -240,16 +235,13 @@ async fn try_out(
         &builds,
     )
     .await?;
-    let survey = survey::survey(session, args, &stack, deployed, builds).await?;
+    let Deployed {
+        services, after, ..
+    } = deployed;
+    let survey = survey::survey(session, args, &stack, services, builds).await?;
     let plan = stack::plan(&stack, &survey.found, args.prune).map_err(invalid)?;
-    let outcomes = trial::try_all(session, args, &survey, &plan).await?;
+    let (outcomes, whole) = trial::try_all(session, args, &survey, &plan, after).await?;
     taken::ensure_pinned(&survey, &outcomes)?;
-    // Without an earlier write, the deploy itself is refused soon enough.
-    let writes_first = !survey.networks.is_empty() || !survey.secrets_and_configs.writes.is_empty();
-    let is_judged_whole = args.atomic || options.mode.is_some();
-    if let Some(after) = after.filter(|_| is_judged_whole && writes_first && !args.dry_run) {
-        write::try_whole(session, args, &survey, &plan, &outcomes, after).await?;
-    }
     project::warn(session, &plan.warnings);
     if !args.prune && !plan.orphans.is_empty() {
         session.console.warn(format!(
@@ -265,6 +257,7 @@ async fn try_out(
         survey,
         plan,
         outcomes,
+        whole,
         after,
         built: keys,
     })
@@ -275,11 +268,18 @@ async fn prepare(
     session: &mut Session,
     args: &DeployArgs,
     project: &Project,
-    stack: Stack,
+    (stack, deployed): (Stack, Deployed),
     buildable: (&[String], &[Warning]),
     taken: &Taken,
 ) -> Result<Option<Prepared>> {
-    let built = build(session, args, (project, &stack), buildable, taken).await?;
+    let built = build(
+        session,
+        args,
+        (project, &stack),
+        buildable,
+        (deployed, taken),
+    )
+    .await?;
     let tried = try_out(session, args, project, stack, built).await?;
     match args.dry_run {
         true => super::dry_run::show(session, args, project, &tried)
@@ -344,30 +344,6 @@ async fn write_prerequisites(
         after,
         record,
     })
-}
-
-/// Returns the number of the last revision, or `None` if the swarm keeps none. Fails if it would refuse the deploy.
-async fn last_revision(session: &Session, args: &DeployArgs) -> Result<Option<u64>> {
-    let stack = &args.stack;
-    let history = match args.atomic {
-        true => Some(history::read(session, stack, history::RECENT).await?),
-        false => history::find(session, stack, history::RECENT).await?,
-    };
-    let Some(last) = history.map(|mut it| it.revisions.pop().unwrap_or_default()) else {
-        return Ok(None);
-    };
-    let advice = match last.outcome.as_str() {
-        outcome::RUNNING => Some("wait for it".to_owned()),
-        outcome::AWAITING => Some(format!("run 'stack promote {stack}'")),
-        _ => None,
-    };
-    match advice.filter(|_| last.atomic && !args.dry_run) {
-        Some(advice) => Err(Error::Failed(format!(
-            "the atomic deploy of revision {} is still {}: {advice}, or end it with 'stack rollback {stack}'",
-            last.number, last.outcome
-        ))),
-        None => Ok(Some(last.number)),
-    }
 }
 
 /// Fails if the file has not corrected a service that starts no task.

@@ -1,30 +1,34 @@
 //! Loads the files of a deploy. A protected stack supplies the variables and secrets that `--keep` names.
 
 use api_types::network::Network;
-use api_types::service::Service;
 use client::Result;
 use compose::stack::protect;
 use compose::{Loaded, Project};
 use console::session::Session;
 
+use super::DeployArgs;
 use super::checkout::ProjectFiles;
 use super::protect::{refused, swarm};
-use super::{DeployArgs, history};
+use super::survey::Deployed;
 use crate::project::{self, Disk, invalid};
 
-/// Adds the options of a removed stack to `args`. Also returns whether the daemon has answered, so that a mistake in the
-/// files is reported even without one.
+/// Also returns what the swarm has of the stack. Its error comes last, so that a mistake in the files is reported even
+/// without a daemon.
 pub(super) async fn project(
     session: &Session,
-    args: &mut DeployArgs,
-) -> Result<(Project, Result<()>)> {
-    let (deployed, answer) = match find(session, args).await {
-        Ok(deployed) => (deployed, Ok(())),
-        Err(err) => (Vec::new(), Err(err)),
-    };
-    let mut project = load(session, args, &deployed).await?;
-    let kept = args.protect.removed.as_deref().cloned();
-    let kept = kept.unwrap_or_else(|| protect::remembered(&project, &deployed));
+    args: &DeployArgs,
+) -> Result<(Project, Result<Deployed>)> {
+    let (answer, none) = (Deployed::read(session, args).await, Deployed::default());
+    let deployed = answer.as_ref().unwrap_or(&none);
+    let stored = deployed.options();
+    if deployed.services.is_empty() && stored.iter().any(|it| *it != Default::default()) {
+        session.console.line_err(format!(
+            "Stack {} has kept its volumes since its removal, and so its options.",
+            args.stack
+        ));
+    }
+    let mut project = load(session, args, deployed).await?;
+    let kept = stored.unwrap_or_else(|| protect::remembered(&project, &deployed.services));
     let translates = args.protect.traefik_routes.or(kept.traefik_routes);
     if translates == Some(true) && answer.is_ok() {
         let networks: Vec<Network> = session.client.get("/networks", &[]).await?;
@@ -34,28 +38,10 @@ pub(super) async fn project(
     Ok((project, answer))
 }
 
-/// Returns the stack's services.
-async fn find(session: &Session, args: &mut DeployArgs) -> Result<Vec<Service>> {
-    let stack = &args.stack;
-    let deployed: Vec<Service> = super::parts(session, "/services", stack).await?;
-    if deployed.is_empty() {
-        let history = history::find(session, stack, history::RECENT).await?;
-        let removed = history.and_then(|it| it.removed);
-        args.protect.removed = removed
-            .filter(|it| *it != Default::default())
-            .map(|it| Box::new(it.into()));
-    }
-    if args.protect.removed.is_some() {
-        session.console.line_err(format!(
-            "Stack {stack} has kept its volumes since its removal, and so its options."
-        ));
-    }
-    Ok(deployed)
-}
-
-async fn load(session: &Session, args: &DeployArgs, deployed: &[Service]) -> Result<Project> {
+async fn load(session: &Session, args: &DeployArgs, stored: &Deployed) -> Result<Project> {
+    let deployed = &stored.services[..];
     let options = compose::Options {
-        is_protected: args.protect.is_on(deployed),
+        is_protected: args.protect.is_on(stored),
         ..args.files.options(Some(&args.stack))?
     };
     if !options.is_protected || deployed.is_empty() {

@@ -14,10 +14,12 @@ use compose::stack::{IMAGE, Stack};
 use compose::{Project, Warning};
 use console::session::{Session, object};
 use futures_util::future::join_all;
+use notation::stack_options::is_protected;
 use notation::text::printable;
 
 use super::builds::{self, Builds};
 use super::checkout::ProjectFiles;
+use super::survey::Deployed;
 use super::{history, warnings};
 use crate::project::{self, invalid};
 
@@ -69,9 +71,6 @@ pub(super) struct Flags {
     /// remembers a risk, but not a loss
     #[arg(long, value_name = "NAME")]
     pub(super) accept: Vec<String>,
-    /// The options of a stack that was removed, and whose volumes have stayed.
-    #[arg(skip)]
-    pub(super) removed: Option<Box<notation::stack_options::StackOptions>>,
 }
 
 impl Flags {
@@ -80,10 +79,11 @@ impl Flags {
     }
 
     /// Whether the stack is protected, before its files are read.
-    pub(super) fn is_on(&self, deployed: &[Service]) -> bool {
-        let is_protected = |it: &Service| it.spec.labels.contains_key(protect::PROTECTED);
-        let was_on =
-            self.removed.iter().any(|it| it.protect.is_some()) || deployed.iter().any(is_protected);
+    pub(super) fn is_on(&self, deployed: &Deployed) -> bool {
+        let was_on = match deployed.options() {
+            Some(stored) => stored.protect.is_some(),
+            None => is_any_protected(&deployed.services),
+        };
         (self.protect).map_or(was_on, |it| it != Mode::Off)
     }
 
@@ -92,7 +92,7 @@ impl Flags {
         &self,
         project: &Project,
         stack: &Stack,
-        deployed: &[Service],
+        deployed: &Deployed,
     ) -> Result<Options> {
         let given = Options {
             mode: self.protect,
@@ -106,10 +106,12 @@ impl Flags {
             omit: self.omit.iter().cloned().collect(),
             keep: self.keep.iter().cloned().collect(),
             accept: self.accept.iter().cloned().collect(),
-            removed: self.removed.as_deref().cloned(),
+            stored: deployed.options(),
             ..Options::default()
         };
-        given.complete(project, stack, deployed).map_err(invalid)
+        given
+            .complete(project, stack, &deployed.services)
+            .map_err(invalid)
     }
 }
 
@@ -192,6 +194,10 @@ async fn images(session: &Session, stack: &Stack, builds: &Builds) -> BTreeMap<S
     all
 }
 
+fn is_any_protected(services: &[Service]) -> bool {
+    services.iter().any(|it| is_protected(&it.spec.labels))
+}
+
 /// What the swarm knows of a protected stack, and of `volumes`.
 pub(super) async fn swarm(
     session: &Session,
@@ -202,8 +208,7 @@ pub(super) async fn swarm(
     let path = history::path(stack, "/protection")?;
     let mut swarm: StackProtection = session.client.get(&path, &[("volumes", volumes)]).await?;
     // The record has ended with the protection.
-    let is_protected = |it: &Service| it.spec.labels.contains_key(protect::PROTECTED);
-    swarm.record.take_if(|_| !deployed.iter().any(is_protected));
+    swarm.record.take_if(|_| !is_any_protected(deployed));
     Ok(swarm)
 }
 
@@ -223,13 +228,14 @@ pub(super) async fn apply(
     project: &Project,
     stack: &mut Stack,
     (args, options): (&super::DeployArgs, &Options),
-    deployed: &[Service],
+    stored: &Deployed,
     builds: &Builds,
 ) -> Result<Report> {
+    let deployed = &stored.services[..];
     let is_declined = args.protect.protect == Some(Mode::Off);
     let mut facts = Facts {
         deployed: deployed.to_vec(),
-        keeps_orphans: !args.prune,
+        origins: stored.origins(),
         ..Facts::default()
     };
     if options.mode.is_some() {
@@ -293,12 +299,12 @@ pub(super) async fn apply(
         protect::ensure_none_is_dropped(project, stack, deployed).map_err(invalid)?;
         if deployed.is_empty() && !is_declined {
             let path = history::path(&stack.name, "/protection")?;
-            let swarm: StackProtection = match session.client.get(&path, &[]).await {
+            facts.swarm = match session.client.get(&path, &[]).await {
                 // The deploy itself is then refused, with a better message.
                 Err(Error::Api { status: 403, .. }) => StackProtection::default(),
                 answer => answer?,
             };
-            protect::ensure_none_is_left(project, stack, &swarm.volumes).map_err(invalid)?;
+            protect::ensure_none_is_left(project, stack, &facts).map_err(invalid)?;
         }
         compose::stack::unprotected(project, &mut found);
         if !is_declined {

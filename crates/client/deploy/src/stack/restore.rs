@@ -71,15 +71,20 @@ fn earlier_revision<'a>(history: &'a StackHistory, at: &Past) -> Option<&'a Stac
 /// The volumes of a stack without services: those whose backups have its label.
 async fn of_removed_stack<'a>(
     session: &Session,
-    stack: &str,
+    (stack, history): (&str, &StackHistory),
     claims: &'a [VolumeClaim],
     at: &Past,
 ) -> Result<Vec<&'a VolumeClaim>> {
     let (mut own, prefix) = (Vec::new(), format!("{stack}_"));
+    let may_be_own = |claim: &&VolumeClaim| match &history.settings {
+        Some(settings) if !settings.volumes.is_empty() => {
+            settings.volumes.iter().any(|it| it.name == claim.volume)
+        }
+        // An earlier release has removed it.
+        _ => claim.volume.starts_with(&prefix) || claim.service.starts_with(&prefix),
+    };
     let unused = claims.iter().filter(|it| it.services.is_empty());
-    for claim in
-        unused.filter(|it| it.volume.starts_with(&prefix) || it.service.starts_with(&prefix))
-    {
+    for claim in unused.filter(may_be_own) {
         own.extend(
             had_label(session, &claim.volume, (NAMESPACE, stack), at.time)
                 .await?
@@ -131,7 +136,7 @@ pub(super) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()>
     );
     let mut volumes = of_stack(session, &services, then, &claims);
     if services.is_empty() {
-        let left = of_removed_stack(session, stack, &claims, at).await?;
+        let left = of_removed_stack(session, (stack, &history), &claims, at).await?;
         volumes.extend(left.into_iter().map(|it| (&it.volume, Some(it))));
         if volumes.is_empty() {
             return Err(Error::Failed(format!("nothing found in stack: {stack}")));

@@ -2,16 +2,20 @@
 
 use api_types::network::{CreateRequest, Network};
 use api_types::service::Service;
+use api_types::stack::{StackRevision, StackSettings};
 use api_types::user::Caller;
 use compose::stack::{Found, Stack, is_predefined};
 
 use super::builds::Builds;
 use super::secrets_and_configs::SecretsAndConfigs;
-use super::{DeployArgs, images, parts, rebuilt};
+use super::{DeployArgs, history, images, outcome, parts, rebuilt};
 use crate::project::{self, invalid};
-use client::Result;
+use client::{Error, Result};
 use commands::service::{list, progress, spec};
 use console::session::Session;
+use notation::stack_options::StackOptions;
+use notation::stack_volumes::Origin;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How often the services are read while a restored swarm waits for its nodes.
@@ -25,10 +29,57 @@ pub(super) struct Survey {
     pub(super) secrets_and_configs: SecretsAndConfigs,
 }
 
-/// The stack's services.
-pub(super) async fn deployed(session: &Session, args: &DeployArgs) -> Result<Vec<Service>> {
-    session.client.require_starling("'stack deploy'").await?;
-    services(session, &args.stack, args.dry_run).await
+/// What the swarm has of a stack.
+#[derive(Clone, Default)]
+pub(super) struct Deployed {
+    pub(super) services: Vec<Service>,
+    /// The number of its last revision; `None` if the swarm keeps none.
+    pub(super) after: Option<u64>,
+    settings: Option<StackSettings>,
+}
+
+impl Deployed {
+    /// Fails if the swarm would refuse any deploy now. The revision is read first, so that the leader notices a later one.
+    pub(super) async fn read(session: &Session, args: &DeployArgs) -> Result<Deployed> {
+        session.client.require_starling("'stack deploy'").await?;
+        let stack = &args.stack;
+        let history = match args.atomic {
+            true => Some(history::read(session, stack, history::RECENT).await?),
+            false => history::find(session, stack, history::RECENT).await?,
+        };
+        let last = history.as_ref().and_then(|it| it.revisions.last());
+        if let Some(last) = last.filter(|it| it.atomic) {
+            ensure_has_ended(stack, last)?;
+        }
+        Ok(Deployed {
+            services: services(session, stack, args.dry_run).await?,
+            after: history.is_some().then(|| last.map_or(0, |it| it.number)),
+            settings: history.and_then(|it| it.settings),
+        })
+    }
+
+    /// The options that the swarm has stored. Under a hold, only the services have them.
+    pub(super) fn options(&self) -> Option<StackOptions> {
+        self.settings.as_ref().map(|it| it.options.clone().into())
+    }
+
+    /// The origins of the stack's volumes, by their names.
+    pub(super) fn origins(&self) -> BTreeMap<String, Origin> {
+        let volumes = self.settings.iter().flat_map(|it| &it.volumes);
+        volumes.map(|it| (it.name.clone(), it.origin())).collect()
+    }
+}
+
+fn ensure_has_ended(stack: &str, atomic: &StackRevision) -> Result<()> {
+    let advice = match atomic.outcome.as_str() {
+        outcome::RUNNING => "wait for it".to_owned(),
+        outcome::AWAITING => format!("run 'stack promote {stack}'"),
+        _ => return Ok(()),
+    };
+    Err(Error::Failed(format!(
+        "the atomic deploy of revision {} is still {}: {advice}, or end it with 'stack rollback {stack}'",
+        atomic.number, atomic.outcome
+    )))
 }
 
 pub(super) async fn survey(

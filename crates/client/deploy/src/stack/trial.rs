@@ -1,4 +1,4 @@
-//! Dry-runs a deploy. Each service is tested separately against the current state of the swarm.
+//! Dry-runs a deploy, in one request for all its services.
 
 use client::{DRY_RUN, Error, Result};
 use std::collections::BTreeMap;
@@ -8,12 +8,13 @@ use api_types::swarm_images::{IMAGE_ID, ImageNote};
 use api_types::what_if::WhatIf;
 use compose::Warning;
 use compose::stack::protect::Report;
-use compose::stack::{Action, DeployPlan, Step};
+use compose::stack::{self, Action, DeployPlan, Step};
 use serde_json::json;
 
 use super::survey::Survey;
-use super::write::{Notes, send};
+use super::write::{self, Notes};
 use super::{DeployArgs, about};
+use crate::project::invalid;
 use commands::plan;
 use console::session::Session;
 use notation::reason::ImageReason;
@@ -24,13 +25,65 @@ const CREDENTIALS: &str = "RegistryAuth";
 /// The dry run results of the services that must be written, by name.
 pub(super) type Outcomes = BTreeMap<String, Outcome>;
 
-/// Fails with the first change that the daemon would reject.
+/// What a dry run says about several services.
+#[derive(Default)]
+pub(super) struct Whole {
+    pub(super) warnings: Vec<String>,
+    /// Only with `--dry-run`.
+    pub(super) worse: Option<WhatIf>,
+}
+
+/// Credentials expire, so new ones justify an update, but not another run of a job.
+fn may_renew(args: &DeployArgs, survey: &Survey, step: &Step) -> bool {
+    let current = survey.found.service(&step.spec.name);
+    args.with_registry_auth && current.is_some_and(|it| it.job_status.is_none())
+}
+
+/// Whether the service may have to be written. Only the manager knows whether a tag still means the image that it is pinned to.
+fn may_change(args: &DeployArgs, survey: &Survey, step: &Step) -> bool {
+    let container = step.spec.task_template.container_spec.as_ref();
+    let may_move = args.follows_tags() && container.is_some_and(|it| !it.image.contains('@'));
+    step.action != Action::Keep || may_move || may_renew(args, survey, step)
+}
+
+/// Returns the answer for each of `steps`.
+async fn try_services(
+    session: &Session,
+    args: &DeployArgs,
+    (survey, plan): (&Survey, &DeployPlan),
+    steps: &[&Step],
+    after: Option<u64>,
+) -> Result<(Vec<Outcome>, Whole)> {
+    let mut whole = Whole::default();
+    if let Some(after) = after.filter(|_| args.dry_run || !steps.is_empty())
+        && let Some(answer) = write::try_whole(session, args, (survey, plan), steps, after).await?
+    {
+        (whole.warnings, whole.worse) = (answer.warnings, answer.worse);
+        let plans = Vec::from_iter(answer.services.into_iter().filter_map(|it| it.plan));
+        if plans.len() == steps.len() {
+            return Ok((plans, whole));
+        }
+    }
+    // The stack is too large for one request, or the leader runs 0.7.0.
+    if !args.prune {
+        stack::ensure_no_orphan_is_joined(plan, &survey.found).map_err(invalid)?;
+    }
+    let mut plans = Vec::new();
+    for step in steps {
+        let spec = step.trial_alone(&survey.found);
+        plans.push(write::send(session, args, survey, &spec, &[DRY_RUN]).await?);
+    }
+    Ok((plans, whole))
+}
+
+/// Fails with the first change that the daemon would reject. `after` is the last revision, if the swarm keeps revisions.
 pub(super) async fn try_all(
     session: &Session,
     args: &DeployArgs,
     survey: &Survey,
     plan: &DeployPlan,
-) -> Result<Outcomes> {
+    after: Option<u64>,
+) -> Result<(Outcomes, Whole)> {
     for network in &survey.networks {
         session
             .client
@@ -41,25 +94,11 @@ pub(super) async fn try_all(
     for write in &survey.secrets_and_configs.writes {
         write.send(session, &[DRY_RUN]).await?;
     }
+    let steps = Vec::from_iter(plan.steps.iter().filter(|it| may_change(args, survey, it)));
+    let (answers, mut whole) = try_services(session, args, (survey, plan), &steps, after).await?;
     let mut outcomes = Outcomes::new();
-    for Step {
-        action,
-        spec,
-        trial,
-    } in &plan.steps
-    {
-        let current = survey.found.service(&spec.name);
-        // Credentials expire, so new ones justify an update, but not another run of a job.
-        let may_renew =
-            args.with_registry_auth && current.is_some_and(|it| it.job_status.is_none());
-        // Only the manager knows whether a tag still means the image that the service is pinned to.
-        let container = spec.task_template.container_spec.as_ref();
-        let may_move = args.follows_tags() && container.is_some_and(|it| !it.image.contains('@'));
-        if *action == Action::Keep && !may_renew && !may_move {
-            continue;
-        }
-        let mut outcome: Outcome = send(session, args, survey, trial, &[DRY_RUN]).await?;
-        let counts_credentials = may_renew || *action != Action::Keep;
+    for (step @ Step { action, spec, .. }, mut outcome) in steps.into_iter().zip(answers) {
+        let counts_credentials = may_renew(args, survey, step) || *action != Action::Keep;
         outcome
             .diff
             .retain(|it| it.path == IMAGE_ID || (it.path == CREDENTIALS && counts_credentials));
@@ -81,10 +120,11 @@ pub(super) async fn try_all(
         }
         outcomes.insert(spec.name.clone(), outcome);
     }
-    Ok(outcomes)
+    (whole.warnings).retain(|it| outcomes.values().all(|known| !known.notes.contains(it)));
+    Ok((outcomes, whole))
 }
 
-/// Names the services that will wait for one that finds no node. Their own dry runs omit dependencies.
+/// Names the services that will wait for one that finds no node.
 pub(super) fn waits(plan: &DeployPlan, outcomes: &Outcomes) -> Vec<Warning> {
     let unplaced = outcomes.iter().filter(|it| !it.1.unplaced.is_empty());
     let mut blocked: Vec<&String> = unplaced.map(|it| it.0).collect();
@@ -302,13 +342,13 @@ async fn text(
 pub(super) fn show_worse(
     session: &mut Session,
     args: &DeployArgs,
-    worse: Option<WhatIf>,
+    worse: Option<&WhatIf>,
 ) -> Result<()> {
     let failure = match worse.filter(|answer| answer.unexamined == 0) {
         Some(answer) if answer.hosts.is_empty() => return Ok(()),
         Some(answer) => {
             let text = commands::swarm::what_if::describe(
-                &answer,
+                answer,
                 |_| "more harm is done after this deploy:",
             );
             session.console.line_err(text);

@@ -8,7 +8,7 @@ use api_types::stack_record::StackRecord;
 use api_types::starling::DryRunPlan;
 use api_types::starling::KNOWN_LABELS;
 use api_types::swarm_images::{BUILT_IMAGE, IMAGE_ID, ImageNote, RESOLVE_IMAGE};
-use compose::stack::{self, DeployPlan, IMAGE, Stack, Step};
+use compose::stack::{self, Action, DeployPlan, IMAGE, Stack, Step};
 use notation::reason::ImageReason;
 use serde::de::DeserializeOwned;
 
@@ -17,7 +17,7 @@ use super::survey::Survey;
 use super::trial::Outcomes;
 use super::{DeployArgs, about, history, remove};
 use crate::project::invalid;
-use client::{DRY_RUN, Error, Result};
+use client::{DRY_RUN, Error, Query, Result};
 use console::session::{Session, object};
 
 /// The largest body that the daemon reads, in bytes. It may close the connection on a larger one.
@@ -69,7 +69,7 @@ pub(super) async fn services(
             .filter(|it| outcomes.contains_key(&it.name));
         let mut request = request(session, args, survey, &plan, changed, after)?;
         (request.source, request.record) = (source, stack_record);
-        recorded = record(session, args, &request, &[]).await?;
+        recorded = record(session, args, &request).await?;
     }
     if let Some(why) = plan.needs_revision.as_ref().filter(|_| recorded.is_none()) {
         return Err(Error::Failed(why.clone()));
@@ -125,41 +125,29 @@ pub(super) async fn services(
     Ok(revision)
 }
 
-/// Tries the deploy as a whole, for what the dry runs of its single services do not show. It fails if an atomic deploy is
-/// too large or not allowed, and returns the warnings about several services, and in a dry run what gets worse.
+/// Tries these steps together. Returns `None` if the stack is too large for that.
 pub(super) async fn try_whole(
     session: &Session,
     args: &DeployArgs,
-    survey: &Survey,
-    plan: &DeployPlan,
-    outcomes: &Outcomes,
+    (survey, plan): (&Survey, &DeployPlan),
+    steps: &[&Step],
     after: u64,
-) -> Result<StackDeployResponse> {
-    let changed = plan
-        .steps
-        .iter()
-        .filter(|step| outcomes.contains_key(&step.spec.name));
-    let changed = Vec::from_iter(changed.map(|step| {
-        // Only a service that is tried alone must do without its dependencies.
-        let mut spec = step.trial.clone();
-        if let Some(real) = step.spec.starling.as_ref().filter(|_| args.dry_run) {
-            spec.starling.get_or_insert_default().depends_on = real.depends_on.clone();
+) -> Result<Option<StackDeployResponse>> {
+    let specs = steps.iter().map(|it| &it.trial);
+    let mut request = request(session, args, survey, plan, specs, after)?;
+    for (service, step) in request.services.iter_mut().zip(steps) {
+        service.if_changed = step.action == Action::Keep;
+    }
+    let query = [DRY_RUN, ("whatIf", if args.dry_run { "1" } else { "0" })];
+    match post(session, args, &request, &query).await? {
+        Sent::Accepted(answer) => Ok(Some(answer)),
+        Sent::TooLarge(why) => {
+            if args.dry_run {
+                warn_of_history(session, &why);
+            }
+            Ok(None)
         }
-        spec
-    }));
-    let request = request(session, args, survey, plan, changed.iter(), after)?;
-    let query = Vec::from_iter(
-        [DRY_RUN]
-            .into_iter()
-            .chain(args.dry_run.then_some(("whatIf", "1"))),
-    );
-    let mut answer = record(session, args, &request, &query)
-        .await?
-        .unwrap_or_default();
-    answer
-        .warnings
-        .retain(|it| outcomes.values().all(|known| !known.notes.contains(it)));
-    Ok(answer)
+    }
 }
 
 fn request<'a>(
@@ -171,14 +159,15 @@ fn request<'a>(
     after: u64,
 ) -> Result<StackDeployRequest> {
     let services = specs.map(|it| entry(session, args, survey, it));
+    let (remove, orphans) = match args.prune {
+        true => (plan.orphans.clone(), Vec::new()),
+        false => (Vec::new(), plan.orphans.clone()),
+    };
     Ok(StackDeployRequest {
         after,
         services: services.collect::<Result<_>>()?,
-        remove: if args.prune {
-            plan.orphans.clone()
-        } else {
-            Vec::new()
-        },
+        remove,
+        orphans,
         atomic: args.atomic,
         source: None,
         record: None,
@@ -201,7 +190,54 @@ fn entry(
             _ => String::new(),
         },
         built_image: survey.builds.id_for(spec).unwrap_or_default().to_owned(),
+        if_changed: false,
     })
+}
+
+enum Sent {
+    Accepted(StackDeployResponse),
+    /// Nothing was written, for this reason, and the services must be sent one by one.
+    TooLarge(String),
+}
+
+async fn post(
+    session: &Session,
+    args: &DeployArgs,
+    request: &StackDeployRequest,
+    query: Query<'_>,
+) -> Result<Sent> {
+    let why = if serde_json::to_vec(request).is_ok_and(|it| it.len() > MAX_BODY) {
+        "the stack is too large for a revision".to_owned()
+    } else {
+        let path = history::path(&args.stack, "/deploy")?;
+        let resolves = args.follows_tags().then_some((RESOLVE_IMAGE, "1"));
+        let query: Query<'_> =
+            &[query, resolves.as_slice(), &[(KNOWN_LABELS, "1"), ACCEPTED]].concat();
+        match session.client.post_json(&path, query, Some(request)).await {
+            Err(Error::Api {
+                status, message, ..
+            }) => {
+                let why = notation::reason::released::without_rpc_prefix(&message).to_owned();
+                if status != 501 {
+                    return Err(Error::Failed(why));
+                }
+                why
+            }
+            answer => return answer.map(Sent::Accepted),
+        }
+    };
+    match args.atomic {
+        true => Err(Error::Failed(format!(
+            "no service was changed, and this deploy works only without --atomic: {why}"
+        ))),
+        false => Ok(Sent::TooLarge(why)),
+    }
+}
+
+fn warn_of_history(session: &Session, why: &str) {
+    session.console.line_err(format!(
+        "WARNING: this deploy is not recorded in the history: {why}"
+    ));
 }
 
 /// Returns `None` if nothing was written, and the services must be sent one by one.
@@ -209,35 +245,17 @@ async fn record(
     session: &Session,
     args: &DeployArgs,
     request: &StackDeployRequest,
-    query: &[(&str, &str)],
 ) -> Result<Option<StackDeployResponse>> {
-    let why = if serde_json::to_vec(request).is_ok_and(|it| it.len() > MAX_BODY) {
-        "the stack is too large for a revision".to_owned()
-    } else {
-        let path = history::path(&args.stack, "/deploy")?;
-        let resolves = args.follows_tags().then_some((RESOLVE_IMAGE, "1"));
-        let query: &[(&str, &str)] = &[query, resolves.as_slice(), &[ACCEPTED]].concat();
-        match session.client.post_json(&path, query, Some(request)).await {
-            Err(Error::Api {
-                status: 501,
-                message,
-                ..
-            }) => notation::reason::released::without_rpc_prefix(&message).to_owned(),
-            answer => return answer.map(Some).map_err(about("stack", &args.stack)),
+    match post(session, args, request, &[]).await? {
+        Sent::Accepted(answer) => Ok(Some(answer)),
+        Sent::TooLarge(why) if request.record.is_some() && !args.protect.accepts(UNRECORDED) => {
+            Err(unrecorded(&why))
         }
-    };
-    if args.atomic {
-        return Err(Error::Failed(format!(
-            "no service was changed, and this deploy works only without --atomic: {why}"
-        )));
+        Sent::TooLarge(why) => {
+            warn_of_history(session, &why);
+            Ok(None)
+        }
     }
-    if request.record.is_some() && !args.protect.accepts(UNRECORDED) {
-        return Err(unrecorded(&why));
-    }
-    session.console.line_err(format!(
-        "WARNING: this deploy is not recorded in the history: {why}"
-    ));
-    Ok(None)
 }
 
 /// Creates or updates a service, sending only the credentials for its own image.

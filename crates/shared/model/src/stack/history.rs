@@ -3,10 +3,9 @@
 //! A deploy or a rollback is one proposal, which writes all services and records the revision. So no stack is half
 //! written, and the leader needs no client to finish or to return it. Only the last revision can be open.
 
-use super::StackRestore;
+use super::{StackRestore, StackSettings};
 use crate::handover::Handover;
 use crate::{Meta, SecretOrConfigId, ServiceId, ServiceSpec, TaskId, Timestamp};
-pub use notation::stack_options::StackOptions;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,17 +27,8 @@ pub struct Stack {
     pub revisions: Vec<Arc<StackRevision>>,
     /// Its last restore. While that is open, the stack stays without services and revisions too.
     pub restore: Option<Box<StackRestore>>,
-    /// What it had when it last lost all its services, and with them its revisions.
-    pub removed: Option<Box<RemovedStack>>,
-}
-
-/// What the first deploy after `stack rm` continues.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RemovedStack {
-    /// The options of its last deploy.
-    pub options: StackOptions,
-    /// The volumes of its services that had claims.
-    pub volumes: Vec<String>,
+    /// Absent only while the log has a format before [`Feature::StackSettings`](crate::Feature::StackSettings).
+    pub settings: Option<Box<StackSettings>>,
 }
 
 /// The services of a stack at one time.
@@ -81,6 +71,8 @@ pub struct StackSource {
     pub message: String,
     /// For a protected stack, the files, variables and uploads that the deploy had, as JSON. Only clients interpret it.
     pub record: String,
+    /// The names of the services that have left the files, and that the deploy leaves running.
+    pub orphans: Vec<String>,
 }
 
 /// A service in a revision.

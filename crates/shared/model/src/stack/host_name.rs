@@ -6,7 +6,7 @@
 
 use crate::container::{Mount, MountKind};
 use crate::{Labels, Mode, Node, ServiceSpec, Task};
-use notation::mounts::{HOST_NAME_LABEL, PROTECTED_LABEL};
+use notation::mounts::HOST_NAME_LABEL;
 use std::sync::Arc;
 
 /// The characters of a container's ID that are its default host name.
@@ -52,7 +52,7 @@ pub fn for_new_task<'a>(
     let inherit = |(task, node): (&Task, Option<&Node>)| {
         // A name that was kept so far outlasts the protection, since the data does too.
         let is_kept =
-            labels.contains_key(PROTECTED_LABEL) || labelled(&task.service_labels).is_some();
+            crate::stack::is_protected(&labels) || labelled(&task.service_labels).is_some();
         is_kept.then(|| of_task(task, node))?
     };
     let name = match spec.labels.get(HOST_NAME_LABEL) {

@@ -4,7 +4,8 @@
 //! name, and starts them again. They start only when all volumes or none are switched, since the leader stops and starts
 //! them in the same proposal that records the phase. The replaced data stays as old copies, to which an undo switches back.
 
-use crate::{NodeId, Timestamp};
+use crate::{Node, NodeId, NodeState, Timestamp};
+use std::collections::BTreeSet;
 
 /// The most volumes of one restore. Each step writes all of them to the log.
 pub const MAX_RESTORED_VOLUMES: usize = 500;
@@ -114,6 +115,11 @@ impl RestoredVolume {
             standby: String::new(),
         }
     }
+
+    /// Whether the restore itself makes `copy`. That has only a backup's files, and no other volume ever gets its name.
+    pub fn makes_copy(&self) -> bool {
+        !self.is_chosen && !self.copy.is_empty()
+    }
 }
 
 impl RestorePhase {
@@ -164,6 +170,20 @@ impl StackRestore {
             false => &self.earlier,
         };
         all.iter().filter(|it| !it.replaces.is_empty())
+    }
+
+    /// After its end, the copies of backups that it has left on a node which was away, and is ready again.
+    pub fn leftovers<'a>(&self, nodes: impl Iterator<Item = &'a Node>) -> Vec<(NodeId, String)> {
+        let all = self.volumes.iter().chain(&self.earlier);
+        let made = BTreeSet::from_iter(all.filter(|it| it.makes_copy()).map(|it| &it.copy));
+        if self.is_open() || made.is_empty() {
+            return Vec::new();
+        }
+        let ready = nodes.filter(|it| it.status.state == NodeState::Ready);
+        Vec::from_iter(ready.flat_map(|node| {
+            let left = node.copies.list.iter().filter(|it| made.contains(&it.name));
+            left.map(|it| (node.id.clone(), it.name.clone()))
+        }))
     }
 
     /// The restore that gives the volumes the [replaced](Self::replaced) data again.

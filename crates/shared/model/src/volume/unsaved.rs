@@ -2,7 +2,6 @@
 
 use crate::ServiceSpec;
 use notation::conditions::{ACCEPTED_LABEL, Condition};
-use notation::mounts::PROTECTED_LABEL;
 use notation::stores::{Program, Unsaved};
 
 /// What the loss of its host may take along; `None` if we know of nothing.
@@ -14,7 +13,7 @@ pub fn of(spec: &ServiceSpec) -> Option<Unsaved> {
 
 /// Whether somebody has accepted that. A protected service is deployed only then.
 pub fn is_accepted(spec: &ServiceSpec) -> bool {
-    spec.labels.contains_key(PROTECTED_LABEL) || Condition::UnsavedWrites.is_in(&spec.labels)
+    crate::stack::is_protected(&spec.labels) || Condition::UnsavedWrites.is_in(&spec.labels)
 }
 
 /// The cause in words.

@@ -202,6 +202,13 @@ pub fn of_stack(old: Option<&Stack>, new: Option<&Stack>, index: u64, now: i64) 
     // A stack that only its volumes keep counts as removed.
     let [old, new] = [old, new].map(|it| it.filter(|it| it.last().is_some()));
     let last = new.or(old)?.last()?;
+    // Its settings follow its services, which have events of their own.
+    if old
+        .zip(new)
+        .is_some_and(|(old, new)| old.settings != new.settings)
+    {
+        return None;
+    }
     attributes.insert("revision".into(), last.number.to_string());
     attributes.insert("outcome".into(), last.outcome.name().into());
     let action = action(old, new);

@@ -101,6 +101,7 @@ fn notice(stack: &Stack, revision: &StackRevision) -> ReleaseNotice {
         outcome: revision.outcome.name().into(),
         source: model::stack::StackSource {
             record: String::new(),
+            orphans: Vec::new(),
             ..source.clone()
         },
         text: shortened(parts.join("; "), MAX_TEXT_BYTES),

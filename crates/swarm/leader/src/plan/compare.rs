@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
-/// A note about an update that would not complete.
+/// A note about a service, such as that its update would not complete.
 #[derive(PartialEq)]
 pub(crate) struct Note {
     /// The name of the service.
@@ -16,6 +16,17 @@ pub(crate) struct Note {
     pub(crate) text: String,
     /// A wait for a promotion is not a failure.
     pub(crate) is_failure: bool,
+}
+
+impl Note {
+    /// One that reports no failure.
+    pub(super) fn about(service: &str, text: String) -> Note {
+        Note {
+            service: service.into(),
+            text,
+            is_failure: false,
+        }
+    }
 }
 
 /// Keyed by name first, so that a plan is sorted as readers expect. IDs distinguish services with the same name.
@@ -70,8 +81,8 @@ pub(crate) fn compare(before: &Store, after: &Store) -> WritePlan {
     plan
 }
 
-/// Removes the changes that would also happen `without` the write, except those of the write's `own` service.
-pub(crate) fn leave_out(plan: &mut WritePlan, without: &WritePlan, own: Option<&str>) {
+/// Removes the changes that would also happen `without` the write, except those of the write's `own` services.
+pub(crate) fn leave_out(plan: &mut WritePlan, without: &WritePlan, own: &BTreeSet<&str>) {
     let slots = |tasks: &[PlannedTask]| -> BTreeSet<(String, SlotKey)> {
         let slot = |t: &PlannedTask| (t.service_name.clone(), t.slot.clone());
         tasks.iter().map(slot).collect()
@@ -94,7 +105,7 @@ pub(crate) fn leave_out(plan: &mut WritePlan, without: &WritePlan, own: Option<&
     ];
     let [starts, stops, replaces, waits] = anyway;
     let is_new = |anyway: &BTreeSet<(String, SlotKey)>, name: &str, slot: &SlotKey| {
-        own == Some(name) || !anyway.contains(&(name.to_owned(), slot.clone()))
+        own.contains(name) || !anyway.contains(&(name.to_owned(), slot.clone()))
     };
     plan.start
         .retain(|t| is_new(&starts, &t.service_name, &t.slot));

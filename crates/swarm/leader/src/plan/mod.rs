@@ -4,6 +4,7 @@
 pub(crate) mod agents;
 pub(super) mod compare;
 mod drain;
+mod parts;
 mod simulation;
 
 pub use simulation::{MAX_NEW_SLOTS, MAX_PASSES};
@@ -11,11 +12,13 @@ pub(crate) use simulation::{SequentialIds, Simulation};
 
 use super::Limits;
 use super::requests::{self, Rejected, RequestContext};
+use compare::Note;
 use model::actor::UserRole;
 use model::control::{ControlError, Write};
 use model::plan::WritePlan;
 use model::stack::StackAction;
 use model::{Change, NodeId, ServiceId, Timestamp};
+use std::collections::BTreeSet;
 use store::Store;
 
 /// The number of a schedule's times in a plan: enough to see the pattern.
@@ -57,7 +60,7 @@ pub fn plan_as(
     write: Write,
 ) -> Result<WritePlan, ControlError> {
     let (subject, grant) = (Subject::of(&write)?, &actor.grant);
-    let is_reviewed = matches!(write, Write::Stack(_) | Write::MoveVolume { .. });
+    let is_reviewed = matches!(write, Write::MoveVolume { .. });
     let before = state.clone();
     let mut ids = SequentialIds::default();
     let mut context = RequestContext {
@@ -91,8 +94,13 @@ pub fn plan_as(
     world
         .apply(changes)
         .map_err(|refusal| ControlError::FailedPrecondition(refusal.to_string()))?;
-    let own = subject.service(&before);
-    let routes = own.map(|name| compare::routes(&before, world.state, name));
+    let own = subject.services(&before);
+    let mut routes = Vec::new();
+    for name in &own {
+        let texts = compare::routes(&before, world.state, name).into_iter();
+        routes.extend(texts.map(|text| Note::about(name, text)));
+    }
+    let is_own = BTreeSet::from_iter(own.iter().copied());
     let node = match &subject {
         Subject::Node(id) => Some(id),
         _ => None,
@@ -104,9 +112,9 @@ pub fn plan_as(
         .map(|id| drain::notes(&world, id));
     let has_all_slots = world.room > 0;
     let mut plan = compare::compare(&before, &state);
-    compare::leave_out(&mut plan, &without, subject.service(&before));
+    compare::leave_out(&mut plan, &without, &is_own);
     let mut notes = compare::notes(&before, &state);
-    notes.retain(|note| own == Some(note.service.as_str()) || !anyway.contains(note));
+    notes.retain(|note| is_own.contains(note.service.as_str()) || !anyway.contains(note));
     if grant.role == UserRole::Deployer {
         notes.retain(|note| {
             let service = state.service_by_name(&note.service);
@@ -123,19 +131,29 @@ pub fn plan_as(
     let is_waiting = |it: &mut model::plan::Unplaced| awaits_failover(&state, &it.service_name);
     let waiting = Vec::from_iter(plan.unplaced.extract_if(.., is_waiting));
     plan.fails = !plan.unplaced.is_empty() || notes.iter().any(|note| note.is_failure);
-    plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
-    plan.notes.extend(waiting.iter().map(|it| {
-        format!(
-            "service {} would start once its volumes have failed over",
-            it.service_name
+    notes.extend(waiting.iter().map(|it| {
+        let name = &it.service_name;
+        Note::about(
+            name,
+            format!("service {name} would start once its volumes have failed over"),
         )
     }));
+    notes.extend(routes);
+    if matches!(subject, Subject::Deploy(_)) {
+        plan.parts = parts::of(&plan, notes, &own, (&before, &state));
+    } else {
+        plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
+    }
     plan.notes
-        .extend(routes.into_iter().chain(moves).chain(of_drain).flatten());
+        .extend(moves.into_iter().chain(of_drain).flatten());
     review(&before, &mut state, &mut plan);
-    let service = own.and_then(|name| state.service_by_name(name));
-    plan.notes
-        .extend(service.and_then(|it| next_runs(&it.spec, now)));
+    let runs = |name: &str| next_runs(&state.service_by_name(name)?.spec, now);
+    for part in &mut plan.parts {
+        part.notes.extend(runs(&part.service));
+    }
+    if plan.parts.is_empty() {
+        plan.notes.extend(own.into_iter().filter_map(runs));
+    }
     if let Some(passes) = ended_after {
         plan.notes.push(format!(
             "only the first {passes} steps are shown: there would be more"
@@ -200,6 +218,8 @@ enum Subject {
     /// A new service, identified by its name.
     NewService(String),
     Service(ServiceId),
+    /// The services that a deploy writes, by their names.
+    Deploy(Vec<String>),
     Stack(String),
     Node(NodeId),
     Cluster,
@@ -216,9 +236,10 @@ impl Subject {
             }
             Write::PromoteService { id, .. } | Write::RollbackCode { id, .. } => Ok(Subject::Service(id.clone())),
             Write::UpdateNode { id, .. } => Ok(Subject::Node(id.clone())),
-            // The dry runs of its services predict the tasks.
-            Write::Stack(write) if matches!(write.action, StackAction::Deploy(_)) => Ok(Subject::NoTask),
-            Write::Stack(write) => Ok(Subject::Stack(write.name.clone())),
+            Write::Stack(write) => Ok(match &write.action {
+                StackAction::Deploy(plan) => Subject::Deploy(plan.services.iter().map(|it| it.spec.name.clone()).collect()),
+                _ => Subject::Stack(write.name.clone()),
+            }),
             Write::Rebalance(_) => Ok(Subject::Cluster),
             Write::CreateSecretOrConfig { .. } | Write::UpdateSecretOrConfig { .. } | Write::CreateNetwork(_) | Write::MoveVolume { .. } => {
                 Ok(Subject::NoTask)
@@ -253,17 +274,24 @@ impl Subject {
         let version = match self {
             Subject::Service(id) => before.service(id).map(|s| s.meta.version),
             Subject::Node(id) => before.node(id).map(|n| n.meta.version),
-            Subject::NewService(_) | Subject::Stack(_) | Subject::Cluster | Subject::NoTask => None,
+            Subject::NewService(_)
+            | Subject::Deploy(_)
+            | Subject::Stack(_)
+            | Subject::Cluster
+            | Subject::NoTask => None,
         };
         version.unwrap_or(0)
     }
 
-    /// The name of the affected service, if any.
-    fn service<'a>(&'a self, before: &'a Store) -> Option<&'a str> {
+    /// The names of the services that it writes.
+    fn services<'a>(&'a self, before: &'a Store) -> Vec<&'a str> {
         match self {
-            Subject::NewService(name) => Some(name),
-            Subject::Service(id) => before.service(id).map(|s| s.spec.name.as_str()),
-            Subject::Node(_) | Subject::Stack(_) | Subject::Cluster | Subject::NoTask => None,
+            Subject::NewService(name) => vec![name],
+            Subject::Service(id) => {
+                Vec::from_iter(before.service(id).map(|s| s.spec.name.as_str()))
+            }
+            Subject::Deploy(names) => names.iter().map(String::as_str).collect(),
+            Subject::Node(_) | Subject::Stack(_) | Subject::Cluster | Subject::NoTask => Vec::new(),
         }
     }
 }

@@ -1,5 +1,4 @@
-//! The one check of what a client's write does to protected data. A dry run passes it too, but that of one
-//! service is not checked for splitting its stack.
+//! The one check of what a client's write does to protected data. A dry run passes the same check.
 //!
 //! It decides by the write, and by the [risks](Risk) that the request accepts. Any client may accept them, so this prevents
 //! accidents, and grants no right. What the swarm does by itself is not checked, because nobody could correct a refusal.
@@ -8,7 +7,7 @@ use super::{Rejected, RequestContext, decide, precondition};
 use crate::writers::{self, Proposed, asks_for_protection};
 use model::container::{Mount, MountKind};
 use model::control::{ControlError, Write, Written};
-use model::stack::{self, StackAction, StackWrite};
+use model::stack::{self, StackAction, StackWrite, is_protected};
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::standby::STANDBY_LABEL;
 use model::{Change, Service, ServiceSpec};
@@ -24,7 +23,6 @@ const IMAGE_LABEL: &str = "com.docker.stack.image";
 pub(super) fn decide_guarded<'a>(
     context: &mut RequestContext<'_>,
     (write, accepted): (Write, &[Risk]),
-    is_dry_run: bool,
     in_flight: impl Iterator<Item = &'a Proposed>,
 ) -> Result<(Vec<Change>, Written, Vec<Proposed>), Rejected> {
     let view = context.view;
@@ -39,10 +37,7 @@ pub(super) fn decide_guarded<'a>(
         }) => Some(Risk::OtherVolumes),
         _ => None,
     };
-    // A deploy first tries each service alone, also if all of them are going to leave their host.
-    let is_partial =
-        is_dry_run && matches!(write, Write::CreateService(_) | Write::UpdateService { .. });
-    let check = writers::Check::of(&write, is_dry_run);
+    let check = writers::Check::of(&write);
     let (changes, written) = decide(context, write)?;
     for change in &changes {
         if let Change::UpdateService { id, spec, .. } = change
@@ -56,9 +51,7 @@ pub(super) fn decide_guarded<'a>(
             }
         }
     }
-    if !is_partial {
-        super::stacks::ensure_stays_whole(view, &changes)?;
-    }
+    super::stacks::ensure_stays_whole(view, &changes)?;
     let added = check.map(|it| it.run(context, &changes, in_flight));
     Ok((changes, written, added.transpose()?.unwrap_or_default()))
 }
@@ -98,20 +91,16 @@ fn ensure_same_volumes(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), Rejec
     }
 }
 
-fn is_protected(spec: &ServiceSpec) -> bool {
-    (spec.labels.get(PROTECTED_LABEL)).is_some_and(|it| it != "false")
-}
-
 fn is_named_volume(mount: &Mount) -> bool {
     matches!(mount.kind, MountKind::Volume(_)) && !mount.source.is_empty()
 }
 
 /// What `new` lacks of the protection of `old`. A mount that is only removed does not count.
 fn dropped(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
-    if !is_protected(old) {
+    if !is_protected(&old.labels) {
         return None;
     }
-    if !is_protected(new) {
+    if !is_protected(&new.labels) {
         return Some(format!("the label {PROTECTED_LABEL}"));
     }
     let mounts = &new.task.container.mounts;
@@ -133,8 +122,8 @@ fn dropped(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
 fn is_protected_stack(view: &Store, name: &str) -> bool {
     let mut services = view.services_in(name).peekable();
     match services.peek() {
-        Some(_) => services.any(|it| is_protected(&it.spec)),
-        None => (view.stack(name).and_then(|it| it.removed.as_ref()))
+        Some(_) => services.any(|it| is_protected(&it.spec.labels)),
+        None => (view.stack(name).and_then(|it| it.settings.as_ref()))
             .is_some_and(|it| it.options.protect.is_some()),
     }
 }
@@ -169,7 +158,7 @@ pub fn ensure_stays_protected(
         let effect = match old {
             Some(old) => dropped(&old.spec, new).map(|it| format!("take {it} from {}", new.name)),
             // Docker's client writes services one by one, and would leave this one behind when it fails at the next.
-            None => (!is_protected(new)
+            None => (!is_protected(&new.labels)
                 && new.labels.contains_key(IMAGE_LABEL)
                 && is_protected_stack(view, stack))
             .then(|| format!("create {} without that", new.name)),

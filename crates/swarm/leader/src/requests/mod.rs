@@ -264,7 +264,7 @@ impl Leader {
             let record = audit::record(&context, &asked);
             let in_flight = self.requests.writers.values().flatten();
             let accepted = actor.risks();
-            let planned = decide_guarded(&mut context, (asked.write, &accepted), false, in_flight);
+            let planned = decide_guarded(&mut context, (asked.write, &accepted), in_flight);
             Ok((planned.map_err(|Rejected(error)| error)?, record))
         });
         match decided {
@@ -393,7 +393,7 @@ pub(crate) fn predict(
     write: Write,
     accepted: &[Risk],
 ) -> Planned {
-    let (mut changes, written, _) = decide_guarded(context, (write, accepted), true, [].iter())?;
+    let (mut changes, written, _) = decide_guarded(context, (write, accepted), [].iter())?;
     changes.extend(audit::predicted_record(context));
     Ok((changes, written))
 }

@@ -11,7 +11,7 @@ use model::{
     Change, ContainerSpec, Refusal, SecretOrConfigId, SecretOrConfigKind, Service, ServiceId,
     ServiceSpec, UpdateStatus, validate,
 };
-use notation::mounts::{HOST_NAME_LABEL, PROTECTED_LABEL};
+use notation::mounts::HOST_NAME_LABEL;
 use scheduler::{SyncVolumes, asks_for_sync, is_sync};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(super) fn with_host_name(
     mut spec: Arc<ServiceSpec>,
 ) -> Arc<ServiceSpec> {
     let needs_it = spec.replicas() == 0
-        && spec.labels.contains_key(PROTECTED_LABEL)
+        && model::stack::is_protected(&spec.labels)
         && host_name::labelled(&spec.labels).is_none()
         && host_name::can_be_kept(&service.spec);
     let tasks = view.tasks_of_service(&service.id).filter(|_| needs_it);

@@ -1,3 +1,4 @@
+mod outcomes;
 mod switch;
 mod waits;
 

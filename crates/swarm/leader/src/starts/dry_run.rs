@@ -127,6 +127,13 @@ pub fn check_plan(
     (grant, write): (&Grant, &Write),
     plan: &mut WritePlan,
 ) {
+    if !plan.parts.is_empty() {
+        for part in &mut plan.parts {
+            check_plan(before, after, (grant, write), part);
+            plan.fails |= part.fails;
+        }
+        return;
+    }
     let (mut warnings, placements) = (BTreeSet::new(), placements(after, write, plan));
     let unmoved = match is_move(write) {
         true => before_move(before, after, placements.keys()),

@@ -380,7 +380,7 @@ proptest! {
                 harness.advance(Duration::from_secs(590));
                 let mut real = compare(&before, &harness.store);
                 // The state has converged, so other services' pending tasks are not caused by the write.
-                leave_out(&mut real, &compare(&before, &before), own.as_deref());
+                leave_out(&mut real, &compare(&before, &before), &own.as_deref().into_iter().collect());
                 real.notes = Vec::from_iter(notes(&before, &harness.store).into_iter().map(|it| it.text));
                 // Copy the version from the plan, so that both describe the same state.
                 real.version = planned.version;

@@ -6,11 +6,13 @@ mod first_starts;
 mod guard;
 mod handovers;
 mod one_off;
+mod plans;
 mod records;
 mod removal;
 mod restores;
 mod returns;
 mod rights;
+mod settings;
 mod stops;
 mod writers;
 

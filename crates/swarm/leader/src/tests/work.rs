@@ -273,8 +273,7 @@ impl Harness {
             Grant::of(UserRole::Admin),
         );
         let warn = |_: &Store, after: &mut Store, plan: &mut model::plan::WritePlan| {
-            plan.notes
-                .extend(problems::of_dry_run(after, &admin, &write));
+            problems::of_dry_run(after, &admin, &write, plan);
         };
         let (state, limits) = (self.store.clone(), Limits::default());
         crate::plan_as(

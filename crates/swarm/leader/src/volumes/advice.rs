@@ -3,12 +3,12 @@
 use model::Service;
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::standby::STANDBY_LABEL;
-use notation::mounts::{PROTECTED_LABEL, PROTECTED_STANDBY, protected_backups};
+use notation::mounts::{PROTECTED_STANDBY, protected_backups};
 
 /// The advice for a service of a stack. `None` without a stack, or if the option is in force and has not helped.
 pub fn deploy_protected(service: &Service) -> Option<String> {
     let labels = &service.spec.labels;
-    if labels.contains_key(PROTECTED_LABEL) {
+    if model::stack::is_protected(labels) {
         return None;
     }
     let stack = model::stack::of(labels)?;

@@ -11,7 +11,6 @@ use model::volume::storage::{Declared, Storage};
 use model::what_if::{Effect, EffectKind};
 use model::{NodeState, Service, Task, TaskState};
 use notation::conditions::Condition;
-use notation::mounts::PROTECTED_LABEL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
@@ -55,7 +54,7 @@ fn is_out(view: &Store, service: &Service) -> bool {
 }
 
 pub(super) fn is_protected(service: &Service) -> bool {
-    service.spec.labels.contains_key(PROTECTED_LABEL)
+    model::stack::is_protected(&service.spec.labels)
 }
 
 pub(super) fn length(effect: &Effect) -> Duration {

@@ -287,8 +287,7 @@ impl LocalControl {
                         .notes
                         .push("the hosts and the protection of volumes were not checked".into());
                 }
-                plan.notes
-                    .extend(::problems::of_dry_run(after, grant, &write));
+                ::problems::of_dry_run(after, grant, &write, plan);
                 here.check_plan(before, after, (grant, &write), plan);
             };
             plan_as(

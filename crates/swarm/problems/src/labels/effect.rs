@@ -10,7 +10,6 @@ use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::{CLAIM_LABEL, LocalVolume};
 use model::volume::standby::STANDBY_LABEL;
 use model::volume::storage::{Declared, Storage};
-use notation::mounts::PROTECTED_LABEL;
 use scheduler::Mounter;
 use store::Store;
 
@@ -88,7 +87,7 @@ fn of_mounts(view: &Store, service: &Service, covers_readers: bool) -> Option<Ga
     let is_covered =
         |it: &LocalVolume| it.writable || (covers_readers && view.claim(&it.name).is_some());
     // A deploy labels a reader only for volumes that its stack writes to, which have no claim before their first task.
-    let is_protected = covers_readers && spec.labels.contains_key(PROTECTED_LABEL);
+    let is_protected = covers_readers && model::stack::is_protected(&spec.labels);
     let is_minor = volumes.iter().any(|it| is_protected || is_covered(it));
     let declared = Declared::of(&spec.labels);
     let is_declared = |mount: &Mount| {

@@ -12,10 +12,12 @@ pub(crate) mod tests;
 use crate::{Kind, stack_of};
 use model::actor::{Grant, UserRole};
 use model::control::Write;
+use model::plan::WritePlan;
 use model::problem::Problem;
 use model::stack::StackAction;
 use model::{Node, Service, ServiceId, ServiceSpec};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use store::Store;
 
 /// The hosts that a text names.
@@ -67,46 +69,52 @@ pub fn warning(problem: Problem) -> String {
     format!("WARNING: {}; {}", problem.text, problem.remedy)
 }
 
-/// The warnings of a dry run of `write`, after which the state is `view`.
-pub fn of_dry_run(view: &Store, grant: &Grant, write: &Write) -> Vec<String> {
-    let (services, is_stack): (Vec<_>, _) = match write {
-        Write::CreateService(spec) => (
-            view.service_by_name(&spec.name).into_iter().collect(),
-            false,
-        ),
+/// Adds the warnings of a dry run of `write`, after which the state is `view`.
+pub fn of_dry_run(view: &Store, grant: &Grant, write: &Write, plan: &mut WritePlan) {
+    let services = match write {
+        Write::CreateService(spec) => Vec::from_iter(view.service_by_name(&spec.name)),
         Write::UpdateService { id, .. }
         | Write::RollbackService { id, .. }
-        | Write::RollbackCode { id, .. } => (view.service(id).into_iter().collect(), false),
-        Write::Stack(write) => (
-            view.services_in(&write.name).collect(),
-            matches!(write.action, StackAction::Deploy(_)),
-        ),
-        _ => return Vec::new(),
+        | Write::RollbackCode { id, .. } => Vec::from_iter(view.service(id)),
+        Write::Stack(write) => view.services_in(&write.name).collect(),
+        _ => return,
     };
     let mut all = of_swarm(view);
     all.extend(
         view.cluster()
             .and_then(|it| crate::volumes::of_destination(view, &it.volume_backups)),
     );
-    let deployed = Vec::from_iter(services.iter().map(|it| concerns(&it.id, &it.spec)));
-    all.retain(|problem| deployed.iter().any(|concerns| concerns(problem)));
-    // A deploy also makes a dry run of each service alone, which prints all warnings except those that involve two services.
-    all.retain(|problem| match Kind::of(problem) {
-        Some(Kind::ReaderLeftBehind) => true,
-        Some(Kind::StackApart) => is_stack,
-        _ => !is_stack,
-    });
-    if grant.role == UserRole::Deployer {
-        crate::confine(&mut all, &grant.stacks);
+    // The parts of a deploy have the warnings about single services.
+    let warnings = |services: &[&Arc<Service>], is_whole_deploy: bool| {
+        let deployed = Vec::from_iter(services.iter().map(|it| concerns(&it.id, &it.spec)));
+        let own = all.iter().filter(|problem| match Kind::of(problem) {
+            Some(Kind::ReaderLeftBehind) => true,
+            Some(Kind::StackApart) => is_whole_deploy,
+            _ => !is_whole_deploy,
+        });
+        let own = own.filter(|problem| deployed.iter().any(|concerns| concerns(problem)));
+        let mut own = Vec::from_iter(own.cloned());
+        if grant.role == UserRole::Deployer {
+            crate::confine(&mut own, &grant.stacks);
+        }
+        own.into_iter().map(warning)
+    };
+    let users = view.cluster().map(|it| &it.users);
+    for part in &mut plan.parts {
+        if let Some(service) = view.service_by_name(&part.service) {
+            part.notes.extend(warnings(&[service], false));
+            (part.notes).extend(users.and_then(|it| disposable::of_labels(it, &service.spec)));
+        }
     }
-    let mut warnings = Vec::from_iter(all.into_iter().map(warning));
-    if let Some((cluster, first)) = view.cluster().zip(services.first()) {
-        warnings.extend(match write {
-            Write::Stack(_) => disposable::of_stack(&cluster.users, grant, &first.spec),
-            _ => disposable::of_labels(&cluster.users, &first.spec),
+    let is_deploy =
+        matches!(write, Write::Stack(it) if matches!(it.action, StackAction::Deploy(_)));
+    plan.notes.extend(warnings(&services, is_deploy));
+    if let Some((users, first)) = users.zip(services.first()) {
+        plan.notes.extend(match write {
+            Write::Stack(_) => disposable::of_stack(users, grant, &first.spec),
+            _ => disposable::of_labels(users, &first.spec),
         });
     }
-    warnings
 }
 
 fn about(service: &Service, problem: Problem) -> Problem {

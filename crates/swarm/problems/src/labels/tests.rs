@@ -373,7 +373,11 @@ fn a_reader_that_cannot_follow_a_failover_is_a_problem_of_both_deploys() {
         world.lists(problem);
         for deployed in [&app, &spec] {
             let write = Write::CreateService(deployed.clone().into());
-            let notes = |role| of_dry_run(&world.0, &Grant::of(role), &write).len();
+            let notes = |role| {
+                let mut plan = WritePlan::default();
+                of_dry_run(&world.0, &Grant::of(role), &write, &mut plan);
+                plan.notes.len()
+            };
             assert_eq!(
                 [UserRole::Admin, UserRole::Deployer].map(notes),
                 [problem.len(), 0]

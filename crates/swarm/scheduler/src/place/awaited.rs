@@ -5,7 +5,6 @@ use crate::one_host::sum;
 use model::node::Away;
 use model::task::Resources;
 use model::{Availability, Claim, Node, NodeId, NodeState, ServiceId};
-use notation::mounts::PROTECTED_LABEL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +37,7 @@ fn next_node<'a>(view: &'a Store, claim: &'a Claim) -> Option<&'a NodeId> {
     let is_leaving = |node: &Arc<Node>| {
         let is_protected = || {
             let service = view.service_by_name(&claim.service);
-            service.is_some_and(|it| it.spec.labels.contains_key(PROTECTED_LABEL))
+            service.is_some_and(|it| model::stack::is_protected(&it.spec.labels))
         };
         node.status.state == NodeState::Down
             || node.status.away == Away::Host

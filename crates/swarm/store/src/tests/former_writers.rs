@@ -96,7 +96,7 @@ fn record(f: &mut Fixture, cause: StackCause) {
         meta: Meta::default(),
         revisions: vec![Arc::new(revision)],
         restore: None,
-        removed: None,
+        settings: None,
     };
     f.store.tables.stacks.insert("shop".into(), Arc::new(stack));
 }

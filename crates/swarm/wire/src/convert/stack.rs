@@ -4,23 +4,25 @@ use super::rules::{OmitDefault, Required};
 use crate::pb::{control, objects as pb};
 use model::handover::{Handover, LentRoute};
 use model::stack::{
-    DeployedService, RemovedStack, RestoredVolume, Stack, StackAction, StackChange, StackDeploy,
-    StackFailure, StackMember, StackOptions, StackRestore, StackRevision, StackSource, StackStep,
-    StackWrite,
+    DeployedService, Origin, RestoredVolume, Stack, StackAction, StackChange, StackDeploy,
+    StackFailure, StackMember, StackMount, StackOptions, StackRestore, StackRevision,
+    StackSettings, StackSource, StackStep, StackVolume, StackWrite,
 };
 
 const SPEC: Required = Required("the spec of a service");
 
 messages! {
-    Stack = pb::Stack { name, meta: Required("the metadata of a stack"), revisions, restore, removed }
-    RemovedStack = pb::RemovedStack { options: OmitDefault, volumes }
+    Stack = pb::Stack { name, meta: Required("the metadata of a stack"), revisions, restore, settings }
+    StackSettings = pb::StackSettings { options: OmitDefault, volumes }
+    StackVolume = pb::StackVolume { name, origin: Required("the origin of a volume (or it is unknown)"), mounts }
+    StackMount = pb::StackMount { service, target, subpath, is_writable }
     StackOptions = pb::StackOptions { protect, spread, backup_every, absolute_volumes, traefik_routes, upload, omit, https, accepted }
     StackRestore = pb::StackRestore { number, step, at, phase, since, obstacle, is_cancelled, volumes, stopped, began_mixed, warnings, earlier }
     RestoredVolume = pb::RestoredVolume { name, source, from, to, copy, bytes, total, is_copied, replaces, is_switched, source_until, replaced_at, is_forced, is_chosen, retired, standby }
     StackRevision = pb::StackRevision {
         number, index, created_at, user, cause, restores, timeout, outcome, since, failure, services, source: OmitDefault,
     }
-    StackSource = pb::StackSource { commit, is_dirty, message, record }
+    StackSource = pb::StackSource { commit, is_dirty, message, record, orphans }
     StackMember = pb::StackMember { spec: SPEC, revision, is_written }
     Handover = pb::Handover { is_leaving, ceded, lent, awaited }
     LentRoute = pb::LentRoute { route: Required("a lent route"), is_serving }
@@ -29,6 +31,13 @@ messages! {
     StackWrite = control::StackWrite { name, after, action: Required("a write of a stack (or it is unknown)") }
     StackDeploy = control::StackDeploy { remove, services, timeout, source: OmitDefault }
     DeployedService = control::DeployedService { version, spec: SPEC }
+}
+
+oneof! {
+    Origin = pb::stack_volume::Origin;
+    messages { Anonymous = Anonymous(pb::AnonymousOrigin) { service, target } }
+    values { Directory.0 = Directory }
+    units { Named = Named(true) }
 }
 
 oneof! {

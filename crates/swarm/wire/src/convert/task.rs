@@ -26,7 +26,7 @@ messages! {
     Placement = pb::Placement { constraints, preferences, max_replicas, platforms }
     TaskStatus = pb::TaskStatus { state, timestamp, applied_at, message, error, container, unready }
     ContainerStatus = pb::ContainerStatus { id, pid, exit_code, details }
-    ContainerDetails = pb::ContainerDetails { ports, busiest_port, awaits_ports, probe_interval, has_writable_volume }
+    ContainerDetails = pb::ContainerDetails { ports, busiest_port, awaits_ports, probe_interval, has_writable_volume, anonymous_volumes }
 }
 
 wrappers! {

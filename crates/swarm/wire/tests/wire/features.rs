@@ -26,6 +26,7 @@ fn evidence(feature: Feature) -> &'static str {
         AutoEncryption | ClosedClones => "UpdateConfig.is_order_unset ",
         EarlierRestores => "StackRestore.earlier ",
         ChosenCopies => "RestoredVolume.is_chosen ",
+        StackSettings => "Stack.settings ",
         HostRoutes => "NodeDescription.routes ",
     }
 }

@@ -491,6 +491,8 @@ fn plan() -> BoxedStrategy<WritePlan> {
                 replace,
                 unplaced,
                 unchanged,
+                service: notes.concat(),
+                parts: Vec::from_iter(fails.then(WritePlan::default)),
                 notes,
                 fails,
             },

@@ -98,6 +98,14 @@ impl Fake {
             .filter(|_| kind == "stacks" && !target.is_empty())
         {
             let line = format!("{} {path}", request.method);
+            if parameter("dryRun=").is_some() {
+                self.check(&format!("try {line}"))?;
+                let sent: Value = serde_json::from_slice(&request.body).unwrap();
+                let services = sent["Services"].as_array().unwrap().iter();
+                return Ok(
+                    json!({"Services": Vec::from_iter(services.map(|_| json!({"Plan": {}})))}),
+                );
+            }
             self.check(&line)?;
             if request.method == "GET" {
                 return Ok(history);

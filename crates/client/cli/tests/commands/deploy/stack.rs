@@ -200,6 +200,7 @@ fn rm_continues_after_an_error_and_fails_unless_the_object_was_gone() {
 }
 
 const RECORD: &str = "POST /stacks/shop/deploy";
+const TRIAL: &str = "try POST /stacks/shop/deploy";
 
 #[test]
 fn atomic_is_refused_before_any_change_where_a_plain_deploy_needs_no_history() {
@@ -256,9 +257,27 @@ fn an_atomic_deploy_that_is_refused_as_a_whole_creates_nothing() {
     let shop = prepared();
     shop.fake().history = Some(json!({}));
     for status in [403, 501] {
-        shop.fake().fail(RECORD, status);
+        shop.fake().fail(TRIAL, status);
         assert_eq!(shop.deploy("--atomic shop", 1, "injected failure"), NOTHING);
     }
+}
+
+#[test]
+fn services_are_tried_alone_only_if_the_swarm_cannot_try_them_together() {
+    let labelled =
+        "{image: db, volumes: ['data:/data'], deploy: {labels: {starling.backup: every=1h}}}";
+    let file = |name: &str| format!("services: {{{name}: {labelled}}}\nvolumes: {{data: {{}}}}");
+    let shop = Shop::new(&file("old"));
+    shop.deploy("shop", 0, "");
+    shop.define(&file("new"));
+    shop.fake().history = Some(json!({}));
+    shop.fake().fail(TRIAL, 501);
+    assert_eq!(
+        shop.deploy("shop", 1, "shop_new would be a second writer"),
+        NOTHING
+    );
+    shop.fake().fail("try create shop_new", 400);
+    assert_eq!(shop.deploy("--prune shop", 0, ""), [RECORD]);
 }
 
 #[test]

@@ -163,7 +163,8 @@ impl Binds<'_, '_> {
                 if !is_converted(spec, mount, &place) || is_decided.contains(&true) {
                     continue;
                 }
-                let exists = |it: &BindSource| self.work.known.contains(&it.volume(&stack.name));
+                let exists =
+                    |it: &BindSource| self.work.known.contains_key(&it.volume(&stack.name));
                 // `--empty` has once taken a file for a directory.
                 let is_file = self.kind(&place) == Ok(Some(FileKind::File));
                 let outwards = place
@@ -342,7 +343,7 @@ impl Binds<'_, '_> {
     }
 
     fn exists(&self, root: &BindSource) -> bool {
-        (self.work.known).contains(&root.volume(&self.work.project.name))
+        (self.work.known).contains_key(&root.volume(&self.work.project.name))
     }
 
     /// Mounts `place` as a part of the volume of `root`.

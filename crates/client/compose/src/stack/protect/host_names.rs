@@ -60,7 +60,8 @@ fn renamed_from<'a>(
             .filter(|it| it.kind == "volume" && !it.read_only);
         let each = volumes.map(|it| {
             let is_same = old.volumes.values().any(|source| *source == it.source);
-            let is_there = old.volumes.contains_key(&it.target) && work.known.contains(&it.source);
+            let is_there =
+                old.volumes.contains_key(&it.target) && work.known.contains_key(&it.source);
             (is_same, is_there)
         });
         each.max().filter(|it| *it != (false, false))

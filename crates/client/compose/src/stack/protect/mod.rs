@@ -1,6 +1,6 @@
 //! `stack deploy --protect`: a file that was written for one host, changed so that it survives the loss of any.
 //!
-//! The stack's services remember the options in labels, and its revision has a [record](api_types::stack_record) of the
+//! The services carry the options as labels, and the revision has a [record](api_types::stack_record) of the
 //! rest, so a rollback returns both. `losses` compares them with what the next deploy has. Whether a directory is data or
 //! settings follows from the volumes that exist before it follows from the client's files, which differ between clients.
 
@@ -52,6 +52,7 @@ use api_types::stack::StackProtection;
 use api_types::stack_record::StackRecord;
 use api_types::task::ContainerSpec;
 use notation::conditions::Condition;
+use notation::stack_volumes::Origin;
 use serde::Serialize;
 
 use super::{Stack, full_name};
@@ -62,6 +63,8 @@ use crate::{Error, Project, Warning};
 pub struct Facts {
     /// The stack's services.
     pub deployed: Vec<Service>,
+    /// The origins of the volumes that the stack has mounted, by their names.
+    pub origins: BTreeMap<String, Origin>,
     /// The swarm's hosts, and the stack's volumes.
     pub swarm: StackProtection,
     /// What the images declare, by the service's name in the swarm. One that could not be read is absent.
@@ -70,10 +73,18 @@ pub struct Facts {
     pub networks: Vec<Network>,
     /// Whether the stack's volumes are deleted with it.
     pub is_disposable: bool,
-    /// Whether the services that have left the files keep running, as without `--prune`.
-    pub keeps_orphans: bool,
     /// Whether the hosts remap users, which rules out synchronous standbys.
     pub remaps_users: bool,
+}
+
+impl Facts {
+    /// What a volume stands for in the project; `None` for a retired copy.
+    fn origin(&self, project: &Project, volume: &str) -> Option<Origin> {
+        self.origins.get(volume).cloned().or_else(|| {
+            let services = Vec::from_iter(project.services.keys().map(|it| full_name(project, it)));
+            Origin::of_name(volume, &project.name, services.iter().map(String::as_str))
+        })
+    }
 }
 
 /// A row of the table that a deploy prints.
@@ -123,8 +134,8 @@ struct Work<'a> {
     losses: Vec<Loss>,
     /// The accepted ones, by the names of their services.
     conditions: Vec<(String, Condition)>,
-    /// The volumes that exist, or that a deployed service mounts.
-    known: BTreeSet<String>,
+    /// The volumes that exist, or that a deployed service mounts, with their origins.
+    known: BTreeMap<String, Option<Origin>>,
     /// Empty if the stack has no record.
     before: &'a StackRecord,
     uploads: Vec<losses::Upload>,
@@ -156,7 +167,7 @@ pub fn apply(
         refusals: Vec::new(),
         losses: ask(stack, project, options, facts),
         conditions: Vec::new(),
-        known: known.cloned().collect(),
+        known: (known.map(|it| (it.clone(), facts.origin(project, it)))).collect(),
         before: facts.swarm.record.as_ref().unwrap_or(&none),
         uploads: Vec::new(),
         report: Report::default(),

@@ -79,8 +79,8 @@ pub struct Options {
     pub keep: BTreeSet<String>,
     /// `--accept`: the names of losses.
     pub accept: BTreeSet<String>,
-    /// The options of a stack that was removed, and whose volumes have stayed.
-    pub removed: Option<StackOptions>,
+    /// The options that the swarm has stored for the stack. Under a hold, only its services have them.
+    pub stored: Option<StackOptions>,
 }
 
 /// The names that a flag may mean: `.env` is `./.env`, and `./data/` is `./data`.
@@ -114,8 +114,7 @@ impl Options {
         stack: &Stack,
         deployed: &[Service],
     ) -> Result<Options, Error> {
-        let removed = self.removed.take().filter(|_| deployed.is_empty());
-        let kept = removed.unwrap_or_else(|| remembered(project, deployed));
+        let kept = (self.stored.take()).unwrap_or_else(|| remembered(project, deployed));
         let mode = (kept.protect.as_ref()).map(|text| Mode::parse(text).unwrap_or(Mode::Auto));
         self.mode = self.mode.or(mode).filter(|it| *it != Mode::Off);
         if self.mode.is_none() && !(self.upload.is_empty() && self.empty.is_empty()) {

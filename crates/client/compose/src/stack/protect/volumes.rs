@@ -6,10 +6,11 @@ use api_types::mount::Mount;
 use api_types::service::{Service, ServiceSpec};
 use notation::conditions::Condition;
 use notation::mounts::{DIRECTORY_LABEL, DISPOSABLE_MOUNTS_LABEL};
+use notation::stack_volumes::Origin;
 
 use super::places::quoted;
 use super::{
-    Decision, PROTECTED, Work, container, invalid, is_job, is_listed, key_of, mounts, names,
+    Decision, Facts, PROTECTED, Work, container, invalid, is_job, is_listed, key_of, mounts, names,
 };
 use crate::paths::join;
 use crate::stack::{IMAGE, PRE_START_OF, Stack, full_name, labelled};
@@ -34,10 +35,10 @@ pub(super) fn was(old: &Mount) -> String {
     }
 }
 
-fn was_added(project: &crate::Project, spec: &ServiceSpec, mount: &Mount) -> bool {
-    let anonymous = names::anonymous_volume(&project.name, key_of(project, spec), &mount.target);
-    let mut options = mount.volume_options.iter();
-    mount.source == anonymous || options.any(|it| it.labels.contains_key(DIRECTORY_LABEL))
+fn was_added(spec: &ServiceSpec, mount: &Mount) -> bool {
+    let directory = (mount.volume_options.iter()).find_map(|it| it.labels.get(DIRECTORY_LABEL));
+    let user = (spec.name.as_str(), mount.target.as_str());
+    Origin::of_mount(&mount.source, user, directory.map(String::as_str)) != Origin::Named
 }
 
 /// Adds the mount of a volume that stands for `shown`.
@@ -87,8 +88,12 @@ pub(super) fn name_anonymous(work: &mut Work<'_>, stack: &mut Stack) {
         // The image may declare other volumes than the one that has filled these.
         let deployed = work.deployed(spec).map_or(&[][..], mounts).iter();
         let deployed = deployed.filter(|it| it.source == name(&it.target));
-        let copied =
-            (work.known.iter()).filter_map(|it| names::anonymous_target(&stack.name, key, it));
+        let copied = work.known.values().filter_map(|origin| match origin {
+            Some(Origin::Anonymous { service, target }) if *service == spec.name => {
+                Some(target.clone())
+            }
+            _ => None,
+        });
         let declared = declared.iter().flat_map(|it| &it.volumes).cloned();
         let all = declared
             .chain(copied)
@@ -121,7 +126,7 @@ pub(super) fn name_anonymous(work: &mut Work<'_>, stack: &mut Stack) {
             let write = format!(
                 "write `{key}-data:{target}` and declare that volume, or list the path below tmpfs"
             );
-            if work.known.contains(&volume) && !is_disposable {
+            if work.known.contains_key(&volume) && !is_disposable {
                 let why = format!(
                     "volume {volume} has the data of {target}, which several tasks would now share: {write}, with `name: {volume}` to keep the data"
                 );
@@ -189,7 +194,7 @@ pub fn ensure_none_is_dropped(
         {
             let (key, volume, target) = (key_of(project, spec), &mount.source, &mount.target);
             let is_same = |it: &Mount| (&it.source, &it.target) == (volume, target);
-            if was_added(project, spec, mount) && !mounts(spec).iter().any(is_same) {
+            if was_added(spec, mount) && !mounts(spec).iter().any(is_same) {
                 return invalid(format!(
                     "services.{key}.volumes: without --protect, it would lose volume {volume}: mount a volume with `name: {volume}` at {target}"
                 ));
@@ -199,19 +204,19 @@ pub fn ensure_none_is_dropped(
     Ok(())
 }
 
-/// For the first deploy of a stack without `--protect`, whose `volumes` exist.
+/// For the first deploy of a stack without `--protect`.
 ///
 /// # Errors
 /// Fails if `migrate` or a protected stack of that name has left one that no service would mount.
 pub fn ensure_none_is_left(
     project: &crate::Project,
     stack: &Stack,
-    volumes: &[String],
+    facts: &Facts,
 ) -> Result<(), Error> {
     let is_added = |name: &str| {
-        let mut keys = project.services.keys();
-        name.starts_with(&names::directory_prefix(&stack.name))
-            || keys.any(|key| names::anonymous_target(&stack.name, key, name).is_some())
+        facts
+            .origin(project, name)
+            .is_some_and(|it| it != Origin::Named)
     };
     let is_mounted = |name: &str| {
         stack
@@ -220,7 +225,7 @@ pub fn ensure_none_is_left(
             .flat_map(mounts)
             .any(|it| it.source == name)
     };
-    match volumes.iter().find(|it| is_added(it) && !is_mounted(it)) {
+    match (facts.swarm.volumes.iter()).find(|it| is_added(it) && !is_mounted(it)) {
         Some(volume) => invalid(format!(
             "volume {volume} has data of this stack, and is mounted only with --protect: add that, or --protect=false to do without the data"
         )),

@@ -221,12 +221,18 @@ fn an_anonymous_volume_is_missed_although_another_one_was_inside_of_it() {
 }
 
 #[test]
-fn a_renamed_service_gets_all_ways_on_at_once() {
-    let mut swarm = deployed("db /d named:/e");
-    swarm.facts.keeps_orphans = true;
-    let refusal = swarm.deploy(&file("pg /d named:/e"), "").unwrap_err();
-    has(&refusal, "`--prune`");
-    has(&refusal, "export app_db.at.d");
+fn the_swarm_knows_the_anonymous_volume_of_a_path_that_no_name_can_tell() {
+    let volume = compose::stack::protect::anonymous_volume("app", "db", "/.cache");
+    let origin = notation::stack_volumes::Origin::Anonymous {
+        service: "app_db".into(),
+        target: "/.cache".into(),
+    };
+    let mut swarm = deployed("db /.cache");
+    swarm.remove();
+    swarm.facts.swarm.volumes.push(volume.clone());
+    swarm.facts.origins.insert(volume.clone(), origin);
+    swarm.deploy(&file("db"), "").unwrap();
+    assert_eq!(swarm.mounts("db"), [format!("/.cache {volume}")]);
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn step(swarm: &mut Swarm, step: &str) -> Result<(), String> {
         "delete" => facts.swarm.volumes.retain(|it| *it != name),
         "remove" => facts.deployed.retain(|it| it.spec.name != name),
         "forget" => facts.swarm.record = None,
-        "orphans" => facts.keeps_orphans = true,
+        "orphans" => swarm.keeps_orphans = true,
         "declare" => swarm.declared.push(rest.into()),
         "plain" => swarm.deploy(&file(rest), "--protect=false")?,
         _ => {

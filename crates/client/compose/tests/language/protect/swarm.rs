@@ -115,6 +115,8 @@ pub(super) struct Swarm {
     /// The client's variables.
     pub(super) environment: Texts,
     /// The options that the swarm has kept at `stack rm`.
+    /// Whether the services that have left the files keep running, as without `--prune`.
+    pub(super) keeps_orphans: bool,
     removed: Option<notation::stack_options::StackOptions>,
 }
 
@@ -133,6 +135,7 @@ impl Swarm {
             losses: Vec::new(),
             changes: Vec::new(),
             secrets: Texts::new(),
+            keeps_orphans: false,
             removed: None,
             environment: [("HOME".into(), "/ann".into())].into(),
         };
@@ -239,7 +242,7 @@ impl Swarm {
         );
         self.disk.files.insert(absolute("compose.yaml"), file);
         let (files, mut given) = (self.disk.files.clone(), options(flags));
-        given.removed.clone_from(&self.removed);
+        given.stored = (self.removed.clone()).filter(|_| self.facts.deployed.is_empty());
         let kept = protect::spellings(&given.keep);
         let record = self.facts.swarm.record.clone().unwrap_or_default();
         let named = flags.split(' ').filter_map(|it| it.strip_prefix("-c="));
@@ -326,8 +329,7 @@ impl Swarm {
             refused(&[], &protect::ask(&mut stack, &project, &options, facts))?;
             protect::ensure_none_is_dropped(&project, &stack, &facts.deployed).map_err(text)?;
             if facts.deployed.is_empty() && !flags.contains("--protect=false") {
-                protect::ensure_none_is_left(&project, &stack, &facts.swarm.volumes)
-                    .map_err(text)?;
+                protect::ensure_none_is_left(&project, &stack, facts).map_err(text)?;
             }
         }
         let found = self.store_secrets(&mut stack);
@@ -338,7 +340,7 @@ impl Swarm {
         });
         let is_left_alone = |old: &Service| {
             let is_orphan = stack.services.iter().all(|it| it.name != old.spec.name);
-            stack.disabled.contains(&old.spec.name) || (self.facts.keeps_orphans && is_orphan)
+            stack.disabled.contains(&old.spec.name) || (self.keeps_orphans && is_orphan)
         };
         let left = self.facts.deployed.iter().filter(|it| is_left_alone(it));
         self.facts.deployed = deployed.chain(left.cloned()).collect();

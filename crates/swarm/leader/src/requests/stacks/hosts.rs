@@ -1,14 +1,13 @@
 //! Refuses the changes of a protected stack after which it would wait for a host for ever, or run on two.
 
 use crate::requests::{Rejected, precondition};
-use model::{Change, Claim, Service, ServiceId, ServiceSpec, stack};
-use notation::mounts::PROTECTED_LABEL;
+use model::{Change, Claim, ServiceId, ServiceSpec, stack};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
 /// Two claims of the service's next task that are on different nodes, and that no operation is changing.
-fn apart<'a>(view: &'a Store, service: &Service) -> Option<[&'a Claim; 2]> {
-    let volumes = service.spec.local_volumes(&service.id);
+fn apart<'a>(view: &'a Store, id: &ServiceId, spec: &ServiceSpec) -> Option<[&'a Claim; 2]> {
+    let volumes = spec.local_volumes(id);
     let claims = volumes.iter().filter_map(|it| view.claim(&it.name));
     let claims = Vec::from_iter(claims.map(AsRef::as_ref));
     let is_busy = |it: &&Claim| it.moving().is_some() || it.failing_over().is_some();
@@ -17,25 +16,36 @@ fn apart<'a>(view: &'a Store, service: &Service) -> Option<[&'a Claim; 2]> {
     Some([first, other])
 }
 
-/// Only what the deploy itself causes counts, so that a stack in such a state can still be changed.
-pub(super) fn ensure_placeable(before: &Store, after: &Store, name: &str) -> Result<(), Rejected> {
-    if let Some(why) = scheduler::too_large(before, after, name) {
-        return precondition(format!(
+/// Refuses a deploy after which the stack fits no host.
+pub(super) fn ensure_fits_one_host(
+    before: &Store,
+    after: &Store,
+    name: &str,
+) -> Result<(), Rejected> {
+    match scheduler::too_large(before, after, name) {
+        None => Ok(()),
+        Some(why) => precondition(format!(
             "stack {name} is too large for one host, because {why}: deploy it with --spread"
-        ));
+        )),
     }
-    for service in after.services_in(name) {
-        let was_apart = |old: &Service| apart(before, old).is_some();
-        if service.spec.labels.contains_key(PROTECTED_LABEL)
-            && let Some([first, other]) = apart(after, service)
-            && !before.service(&service.id).is_some_and(|it| was_apart(it))
-        {
-            let (volume, host) = (&other.volume, &first.host);
-            return precondition(format!(
-                "service {} would need volume {} on {host} and volume {volume} on {}: first run 'starling volume move {volume} {host}'",
-                service.spec.name, first.volume, other.host
-            ));
-        }
+}
+
+fn ensure_service_stays_whole(
+    view: &Store,
+    id: &ServiceId,
+    spec: &ServiceSpec,
+) -> Result<(), Rejected> {
+    if stack::is_protected(&spec.labels)
+        && let Some([first, other]) = apart(view, id, spec)
+        && view
+            .service(id)
+            .is_none_or(|old| apart(view, id, &old.spec).is_none())
+    {
+        let (volume, host) = (&other.volume, &first.host);
+        return precondition(format!(
+            "service {} would need volume {} on {host} and volume {volume} on {}: first run 'starling volume move {volume} {host}'",
+            spec.name, first.volume, other.host
+        ));
     }
     Ok(())
 }
@@ -46,7 +56,8 @@ fn mounted(specs: &BTreeMap<&ServiceId, &ServiceSpec>) -> BTreeSet<String> {
     volumes.map(|it| it.name).collect()
 }
 
-/// Refuses to give a stack that runs on one host a volume that is on another, such as one that it has left there.
+/// Refuses to give a service, or a stack that runs on one host, a volume that is on another, such as one that it has left
+/// there. Only what the changes cause counts, so that a stack in such a state can still be changed.
 pub(in crate::requests) fn ensure_stays_whole(
     view: &Store,
     changes: &[Change],
@@ -58,6 +69,9 @@ pub(in crate::requests) fn ensure_stays_whole(
         Change::RemoveService { id } => Some((id, None)),
         _ => None,
     }));
+    for (id, spec) in written.iter().filter_map(|(id, spec)| Some((id, (*spec)?))) {
+        ensure_service_stays_whole(view, id, spec)?;
+    }
     for name in BTreeSet::from_iter(written.iter().filter_map(|it| stack::sharing_host(it.1?))) {
         let mut specs = BTreeMap::from_iter(
             view.services_sharing_host(name)

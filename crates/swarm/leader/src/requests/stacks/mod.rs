@@ -19,7 +19,7 @@ use model::stack::{
     self, DeployedService, Stack, StackAction, StackCause, StackChange, StackDeploy, StackFailure,
     StackOutcome, StackSource, StackStep, StackWrite, TIMEOUTS,
 };
-use model::{Change, Service, validate};
+use model::{Change, Feature, Service, validate};
 use notation::mounts::MAX_RECORD_BYTES;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -232,12 +232,19 @@ fn deploy(
     }
     draft.end_ownerless_routes();
     ensure_fits(&draft.state, name)?;
-    hosts::ensure_placeable(view, &draft.state, name)?;
+    hosts::ensure_fits_one_host(view, &draft.state, name)?;
+    let mut source = plan.source;
+    let is_kept = |it: &String| {
+        view.has(Feature::StackSettings) && draft.state.service_in(name, it).is_some()
+    };
+    source.orphans.retain(is_kept);
+    source.orphans.sort();
+    source.orphans.dedup();
     draft.note(StackStep::Record {
         cause: StackCause::Deploy,
         restores: 0,
         timeout: plan.timeout,
-        source: plan.source,
+        source,
     });
     Ok(draft.changes)
 }

@@ -23,7 +23,7 @@ fn removed() -> Harness {
 }
 
 fn options(h: &Harness) -> &StackOptions {
-    &shop(h).removed.as_ref().unwrap().options
+    &shop(h).settings.as_ref().unwrap().options
 }
 
 #[test]

@@ -285,8 +285,8 @@ fn a_renamed_service_needs_a_prune_and_starts_after_the_old_one_has_stopped() {
         let write = deployment(&h, &renamed, &[], timeout);
         refused(&mut h, write, "--prune");
         refused(&mut h, creation(renamed[0].clone()), "--prune");
-        // The client tries it alone, and does not say that it prunes.
-        dry_run(&h, creation(renamed[0].clone())).unwrap();
+        dry_run(&h, creation(renamed[0].clone())).unwrap_err();
+        dry_run(&h, deployment(&h, &renamed, &["db"], timeout)).unwrap();
 
         let old = id(&h, "db");
         h.execute(deployment(&h, &renamed, &["db"], timeout))
@@ -301,6 +301,19 @@ fn a_renamed_service_needs_a_prune_and_starts_after_the_old_one_has_stopped() {
         roll_back(&mut h, 1);
         assert_eq!(images(&h), "db=postgres:15");
     }
+}
+
+#[test]
+fn no_service_joins_one_that_has_left_the_files() {
+    let mut h = swarm_with(&[db("db", "mysql")]);
+    let other = [db("new", "mariadb")];
+    let write = super::settings::leaving(&h, &other, "db");
+    assert!(dry_run(&h, write.clone()).unwrap_err().contains(SECOND));
+    refused(&mut h, write, "`--prune`");
+    // They may share it while both are in the files, and then go on with that.
+    deploy(&mut h, &other, &[]);
+    let write = super::settings::leaving(&h, &[db("new", "mariadb:2")], "db");
+    h.execute(write).unwrap();
 }
 
 #[test]

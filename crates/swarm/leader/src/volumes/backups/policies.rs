@@ -5,7 +5,6 @@ use model::volume::backup::{
     CheckPolicy, ClaimBackups, Policy, Retention, SnapshotOptions, StretchedBy, VolumeBackupChange,
 };
 use model::{Claim, NodeId, Service, Task, TaskState, Timestamp, VolumeLabels, stack};
-use notation::mounts::PROTECTED_LABEL;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
@@ -94,8 +93,7 @@ impl<'a> Writers<'a> {
                 snapshot,
                 ..
             } = &backups.policy;
-            let is_wanted =
-                (*every)? <= FREQUENT || *is_auto || labels.contains_key(PROTECTED_LABEL);
+            let is_wanted = (*every)? <= FREQUENT || *is_auto || stack::is_protected(labels);
             (is_wanted && !snapshot.stop && snapshot.before.is_empty())
                 .then_some((stack::of(labels)?, backups))
         };

@@ -10,7 +10,6 @@ use model::control::Write;
 use model::volume::moves::Phase;
 use model::volume::standby::Member;
 use model::{Availability, Change, Claim, Intent, NodeState};
-use notation::mounts::PROTECTED_LABEL;
 use scheduler::Mounter;
 use std::time::Duration;
 use store::Store;
@@ -28,7 +27,7 @@ pub(crate) fn leaves_with_drain(view: &Store, claim: &Claim, mounters: &[&Mounte
     is_drained
         && claim.standbys.as_ref().is_some_and(|it| it.needs_lease())
         && !view.is_being_rebooted(&claim.node)
-        && (mounters.iter()).any(|it| it.spec.labels.contains_key(PROTECTED_LABEL))
+        && (mounters.iter()).any(|it| model::stack::is_protected(&it.spec.labels))
 }
 
 impl Coordinator {

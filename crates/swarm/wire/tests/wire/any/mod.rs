@@ -444,6 +444,7 @@ pub fn task_status() -> BoxedStrategy<TaskStatus> {
         |(ports, probe_interval, has_writable_volume)| model::task::ContainerDetails {
             busiest_port: ports.first().copied().filter(|it| *it != 0),
             awaits_ports: ports.len() == 1,
+            anonymous_volumes: ports.last().map_or(0, |it| (*it).into()),
             ports,
             probe_interval,
             has_writable_volume,

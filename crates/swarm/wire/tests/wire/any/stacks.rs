@@ -16,8 +16,9 @@ fn cause() -> BoxedStrategy<StackCause> {
 }
 
 pub fn source() -> BoxedStrategy<StackSource> {
-    (text(), any::<bool>(), text(), text())
-        .prop_map(|(commit, is_dirty, message, record)| StackSource {
+    (text(), any::<bool>(), text(), text(), texts())
+        .prop_map(|(commit, is_dirty, message, record, orphans)| StackSource {
+            orphans,
             commit,
             is_dirty,
             message,
@@ -83,27 +84,51 @@ pub fn stack() -> BoxedStrategy<Arc<Stack>> {
         meta(),
         vec(revision, 0..3),
         of(restore()),
-        of(removed()),
+        of(settings()),
     )
-        .prop_map(|(name, meta, revisions, restore, removed)| {
+        .prop_map(|(name, meta, revisions, restore, settings)| {
             Arc::new(Stack {
                 name,
                 meta,
                 revisions,
                 restore,
-                removed,
+                settings,
             })
         })
         .boxed()
 }
 
-fn removed() -> BoxedStrategy<Box<model::stack::RemovedStack>> {
+fn volume() -> BoxedStrategy<model::stack::StackVolume> {
+    use model::stack::{Origin, StackMount, StackVolume};
+    let origin = prop_oneof![
+        Just(Origin::Named),
+        text().prop_map(Origin::Directory),
+        (text(), text()).prop_map(|(service, target)| Origin::Anonymous { service, target }),
+    ];
+    let mount = (text(), text(), text(), any::<bool>());
+    let mount = mount.prop_map(|(service, target, subpath, is_writable)| StackMount {
+        service,
+        target,
+        subpath,
+        is_writable,
+    });
+    (text(), origin, vec(mount, 0..2))
+        .prop_map(|(name, origin, mounts)| StackVolume {
+            name,
+            origin,
+            mounts,
+        })
+        .boxed()
+}
+
+fn settings() -> BoxedStrategy<Box<model::stack::StackSettings>> {
     let by_service = || proptest::collection::btree_map(text(), text(), 0..2);
     let flags = any::<([bool; 2], Option<bool>)>();
     let parts = (
         [of(text()), of(text())],
         flags,
-        [texts(), texts(), texts()],
+        [texts(), texts()],
+        vec(volume(), 0..2),
         [by_service(), by_service()],
     );
     parts
@@ -111,7 +136,8 @@ fn removed() -> BoxedStrategy<Box<model::stack::RemovedStack>> {
             |(
                 [protect, backup_every],
                 ([spread, absolute_volumes], traefik_routes),
-                [upload, omit, volumes],
+                [upload, omit],
+                volumes,
                 [https, accepted],
             )| {
                 let options = model::stack::StackOptions {
@@ -125,7 +151,7 @@ fn removed() -> BoxedStrategy<Box<model::stack::RemovedStack>> {
                     https,
                     accepted,
                 };
-                Box::new(model::stack::RemovedStack { options, volumes })
+                Box::new(model::stack::StackSettings { options, volumes })
             },
         )
         .boxed()

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::stack_record::{RecordedMount, StackRecord};
+use notation::stack_volumes::Origin;
 
 use super::carry::{self, Target};
 use super::mounts::{Part, Store, Use, paths, seen, uses};
@@ -195,13 +196,17 @@ impl<'a> Sides<'a> {
             Some(data) if facts.deployed.is_empty() => Some(&data.own),
             _ => None,
         };
-        let is_directory = |it: &&String| it.starts_with(&names::directory_prefix(&stack.name));
+        let origin = |volume: &String| work.known.get(volume).and_then(Option::as_ref);
+        let is_directory = |it: &&String| matches!(origin(it), Some(Origin::Directory(_)));
         let left = (facts.swarm.volumes.iter().filter(is_directory))
             .chain(own.into_iter().flatten())
-            .filter(|it| facts.swarm.record.is_none() && !it.contains(".retired-"));
+            .filter(|it| facts.swarm.record.is_none() && origin(it).is_some());
         let earlier = work.before.mounts.iter().map(Use::recorded);
         for old in earlier.chain(left.map(|it| unmounted(it))) {
-            let is_there = old.part.volume().is_some_and(|it| work.known.contains(it));
+            let is_there = old
+                .part
+                .volume()
+                .is_some_and(|it| work.known.contains_key(it));
             if is_there && !before.iter().any(|it| it.part.store == old.part.store) {
                 before.push(old);
             }
@@ -258,7 +263,7 @@ impl<'a> Sides<'a> {
     }
 
     fn exists(&self, new: &Use) -> bool {
-        (new.part.volume()).is_some_and(|it| self.work.known.contains(it))
+        (new.part.volume()).is_some_and(|it| self.work.known.contains_key(it))
     }
 
     /// Whether the mount would start empty. A volume that is in use was not filled for this deploy, so a directory in it
@@ -482,7 +487,7 @@ pub(super) fn compare(
         }
     }
     let missing = work.facts.swarm.data.iter().flat_map(|it| &it.missing);
-    for name in missing.filter(|it| !work.known.contains(*it)) {
+    for name in missing.filter(|it| !work.known.contains_key(*it)) {
         let mut declared = work.project.volumes.values();
         if declared.any(|it| it.external && it.name == *name)
             && sides.after.iter().any(|it| it.part.volume() == Some(name))
@@ -497,7 +502,7 @@ pub(super) fn compare(
     }
     after.mounts = sides.after.iter().filter_map(Use::record).collect();
     superseded.retain(|name| {
-        work.known.contains(name) && !after.mounts.iter().any(|it| it.volume == *name)
+        work.known.contains_key(name) && !after.mounts.iter().any(|it| it.volume == *name)
     });
     superseded.sort();
     superseded.dedup();

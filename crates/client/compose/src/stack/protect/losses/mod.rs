@@ -24,7 +24,6 @@ use super::Work;
 use super::files::Checkout;
 use super::places::quoted;
 use crate::stack::Stack;
-use crate::stack::writers::joining;
 
 /// The most names in one message.
 const MAX_LISTED: usize = 12;
@@ -48,7 +47,7 @@ pub struct Loss {
 
 impl Loss {
     /// A loss that cannot be accepted.
-    pub(in crate::stack) fn new(what: String, remedies: Vec<String>) -> Loss {
+    pub(super) fn new(what: String, remedies: Vec<String>) -> Loss {
         Loss {
             what,
             remedies,
@@ -117,16 +116,11 @@ pub(super) fn compare(
     let opens_port = !ports::widened(work, stack).is_empty();
     let unread = settings::of_unread_override(work, leaves_data || opens_port);
     let uploads = Vec::from_iter(work.uploads.iter().filter_map(settings::of_upload));
-    let writers = work
-        .facts
-        .keeps_orphans
-        .then(|| joining(stack, &work.facts.deployed));
     let all = [
         files,
         Vec::from_iter(unread),
         variables,
         uploads,
-        writers.unwrap_or_default(),
         data,
         ports,
         routes::compare(work, stack),

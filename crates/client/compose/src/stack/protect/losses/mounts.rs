@@ -4,12 +4,13 @@ use api_types::mount::Mount;
 use api_types::service::ServiceSpec;
 use api_types::stack_record::RecordedMount;
 use notation::mounts::{DIRECTORY_LABEL, DISPOSABLE_MOUNTS_LABEL, has_user_files};
+use notation::stack_volumes::Origin;
 
 use crate::paths::join;
 use crate::stack::protect::files::inside;
 use crate::stack::protect::hosts::SAME_HOST;
 use crate::stack::protect::places::below;
-use crate::stack::protect::{is_job, is_listed, mounts, names};
+use crate::stack::protect::{is_job, is_listed, mounts};
 
 /// What has files.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,11 +85,12 @@ impl Use {
 
     /// Whether its volume replaces an anonymous one of its service, or of the service whose `pre_start` it is.
     pub(super) fn is_anonymous(&self) -> bool {
-        let owner = self
+        let user = (self.service.as_str(), self.target.as_str());
+        let origin = self
             .part
             .volume()
-            .and_then(|it| names::anonymous_owner(it, &self.target));
-        owner.is_some_and(|it| self.service.starts_with(it))
+            .map(|it| Origin::of_mount(it, user, None));
+        matches!(origin, Some(Origin::Anonymous { .. }))
     }
 
     pub(super) fn record(&self) -> Option<RecordedMount> {
