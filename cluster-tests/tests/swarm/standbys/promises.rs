@@ -58,7 +58,8 @@ const GOES_BACK: &str =
     "A backup or an old copy is from an earlier time, and so is a round whose primary was lost.";
 const NO_SOURCE: &str =
     "An old copy has no source to be repaired from, and a move's temporary copy is never idle.";
-const FORCED: &str = "`volume backup restore --force` replaces the files, as its help says; `volume use` keeps them.";
+const FORCED: &str =
+    "With `--as` or `--node`, `volume backup restore --force` replaces the files on that host.";
 const NO_BACKUP: &str =
     "A move and a reboot pass over no backup, nor does a failover that loses no write.";
 const IS_THE_VOLUME: &str =

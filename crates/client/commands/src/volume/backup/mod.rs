@@ -74,7 +74,7 @@ pub enum BackupCommand {
     Rm(keep::Named),
     /// Create a volume, or replace its content or one path, from a backup
     #[command(
-        after_help = "This works like 'volume import', with the volume's newest backup unless you choose one.\nWith --force and --node, it takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume backup restore data --at 2h --as data-before\n  starling volume backup restore --force --node w2 data\n  starling volume backup restore data --path images/logo.png"
+        after_help = "This works like 'volume import', with the volume's newest backup unless you choose one.\nWith --force, the swarm stops the services of a claimed volume meanwhile, and keeps its data as an old copy.\nWith --force and --node, it takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume backup restore data --at 2h --as data-before\n  starling volume backup restore --force --node w2 data\n  starling volume backup restore data --path images/logo.png"
     )]
     Restore(RestoreArgs),
 }

@@ -85,31 +85,33 @@ pub(crate) async fn restore_volume(session: &mut Session, args: &RestoreArgs) ->
     ];
     let values = values.into_iter();
     let mut query = Vec::from_iter(values.filter_map(|(key, it)| Some((key, it.as_deref()?))));
+    if args.force
+        && (args.name.is_none() && args.node.is_none() && !args.is_of_swarm)
+        && let Some(answer) = crate::volume::copies::restore_in_place(session, name, &query).await?
+    {
+        return report_import(session, name, &answer);
+    }
     query.extend(args.force.then_some(("force", "1")));
     query.extend(args.is_of_swarm.then_some(("ofSwarm", "1")));
     let end = follow(session, name, "restore", &query, "restoring").await?;
     report_import(session, name, &end.imported.unwrap_or_default())
 }
 
-/// Restores a backup of `volume` as its retired copy `name`, which no task gets.
+/// Restores a backup of `volume` as its retired copy `name`, which no task gets. `choice` has its `id` or `at`. Returns
+/// the ID of that backup.
 pub(in crate::volume) async fn restore_as_retired(
     session: &mut Session,
     volume: &str,
-    id: &str,
+    choice: Query<'_>,
     name: &str,
     node: Option<&str>,
-) -> Result<()> {
+) -> Result<String> {
     let label = format!("{RETIRED_LABEL}={volume}");
-    let mut query = vec![
-        ("id", id),
-        ("from", volume),
-        ("noClaim", "1"),
-        ("label", &label),
-    ];
+    let mut query = vec![("from", volume), ("noClaim", "1"), ("label", &label)];
     query.extend(node.map(|node| ("node", node)));
-    follow(session, name, "restore", &query, "restoring")
-        .await
-        .map(drop)
+    query.extend(choice);
+    let end = follow_at(session, (volume, name), "restore", &query, "restoring").await?;
+    Ok(end.backup.map(|it| it.id).unwrap_or_default())
 }
 
 /// Starts the `action` and shows its progress. Returns its last message, if that reports success.
@@ -120,7 +122,18 @@ pub(super) async fn follow(
     query: Query<'_>,
     doing: &str,
 ) -> Result<Progress> {
-    let path = path(volume, action)?;
+    follow_at(session, (volume, volume), action, query, doing).await
+}
+
+/// The same for an action on `name`, which the user knows as `volume`.
+async fn follow_at(
+    session: &mut Session,
+    (volume, name): (&str, &str),
+    action: &str,
+    query: Query<'_>,
+    doing: &str,
+) -> Result<Progress> {
+    let path = path(name, action)?;
     let what = match action {
         "removal" => "removal of backups",
         other => other,

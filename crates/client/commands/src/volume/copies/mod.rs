@@ -1,6 +1,7 @@
 //! `volume copies`, which lists every copy and backup of a volume, and `volume use`, which makes one of them the volume's data.
 
 mod by_swarm;
+mod in_place;
 mod inventory;
 mod moment;
 mod plan;
@@ -11,6 +12,7 @@ mod tests;
 mod together;
 
 pub use by_swarm::{follow_restore, undo_restore};
+pub(super) use in_place::restore_in_place;
 pub(super) use switch::{UseArgs, use_copy};
 pub use together::{NewVolumes, TogetherFlags, restore_together};
 

@@ -298,7 +298,8 @@ async fn carry_out(
         Operation::Restore { id } => {
             let name = restored_name(plan.inventory, &plan.entry.id);
             let restored =
-                backup::restore_as_retired(session, &volume, id, &name, node.as_deref()).await;
+                backup::restore_as_retired(session, &volume, &[("id", id)], &name, node.as_deref())
+                    .await;
             if restored.is_err() && node.is_some() {
                 session.console.line_err(format!(
                     "volume {volume} is unchanged; if {} cannot store the backup, choose another host with --node",
