@@ -9,7 +9,10 @@
 //!   as it does in a restore.
 //! - [`workload`] puts them under the main simulation, where moves and backups meet the real worker, many services and
 //!   deposed leaders.
+//!
+//! `stack` shares only the disks and the agents, because its hosts have several volumes with synchronous standbys.
 
+mod agent;
 mod backups;
 pub(crate) mod database;
 mod disk;
@@ -18,6 +21,8 @@ mod host;
 mod moves;
 mod network;
 mod rules;
+#[cfg(test)]
+mod stack;
 mod standbys;
 pub(crate) mod workload;
 

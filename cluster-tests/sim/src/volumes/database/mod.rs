@@ -17,6 +17,7 @@ mod tests;
 #[cfg(test)]
 mod what_if;
 
+use super::agent::Agent;
 use super::backups::set_destination;
 use super::exchange::exchange;
 use super::host::Clock;
@@ -34,7 +35,6 @@ use model::volume::standby::Status;
 use model::{Actor, Change, ClaimState, Cluster, ClusterSpec, Labels, Meta, Proposal, Timestamp};
 use std::time::Duration;
 use store::{Changed, Event, Store};
-use tasks::Agent;
 
 const START: Timestamp = Timestamp(1_700_000_000_000_000_000);
 const STEP: Duration = Duration::from_millis(500);

@@ -5,72 +5,13 @@ use crate::volumes::VOLUME;
 use crate::volumes::disk::DEAD_DISK;
 use leader::recovery::{adopt, copies_of_tasks, stopped_tasks};
 use leader::{Input, SessionId};
-use model::assignment::{AssignedTask, AssignmentChange, Assignments, Inventory};
+use model::assignment::AssignedTask;
 use model::backup::RecoveryChange;
-use model::{
-    Change, ClaimState, DesiredState, NodeDescription, TaskId, TaskState, TaskStatus, Timestamp,
-    volume::restore,
-};
+use model::{Change, ClaimState, DesiredState, TaskId, TaskState, TaskStatus, volume::restore};
 
 /// The place in the network that has the sessions. Its links fail on their own, so the leader's verdict on a node says
 /// nothing about that node's leases.
 pub(super) const DISPATCHER: usize = 101;
-
-pub(super) struct Agent {
-    pub(super) description: NodeDescription,
-    pub(super) session: Option<SessionId>,
-    pub(super) has: Inventory,
-}
-
-impl Agent {
-    pub(super) fn new(number: usize) -> Agent {
-        Agent {
-            description: NodeDescription {
-                hostname: format!("host{number}"),
-                features: model::feature::Release::CURRENT.features(),
-                ..NodeDescription::default()
-            },
-            session: None,
-            has: Inventory::default(),
-        }
-    }
-
-    pub(super) fn assign(&mut self, assignments: Assignments) {
-        let tasks = &mut self.has.tasks;
-        let before = match assignments.complete {
-            true => std::mem::take(tasks),
-            false => tasks.clone(),
-        };
-        for change in assignments.changes {
-            match change {
-                AssignmentChange::Put(task) => {
-                    let new = TaskStatus::new(TaskState::Assigned, Default::default(), "");
-                    let status = before.get(&task.id).map_or(new, |(_, it)| it.clone());
-                    tasks.insert(task.id.clone(), (task, status));
-                }
-                AssignmentChange::SetDesired(id, desired) => {
-                    tasks.get_mut(&id).expect("a known task").0.desired = desired;
-                }
-                AssignmentChange::Remove(id) => drop(tasks.remove(&id)),
-                _ => {}
-            }
-        }
-    }
-
-    pub(super) fn end_tasks(&mut self, now: Timestamp) {
-        for (_, status) in self.has.tasks.values_mut() {
-            *status = match status.state {
-                TaskState::Running => {
-                    TaskStatus::new(TaskState::Failed, now, "the host was restarted")
-                }
-                TaskState::Ready => {
-                    TaskStatus::new(TaskState::Assigned, now, "to be prepared again")
-                }
-                _ => continue,
-            };
-        }
-    }
-}
 
 impl World {
     /// One step of a host's tasks, which run on without a session.

@@ -1,7 +1,6 @@
 //! Standbys and failovers, with the leader's other loops. The simulator tests the leases.
 
 mod changing_volumes;
-mod crossings;
 mod disposal;
 mod expiry;
 mod full_hosts;
@@ -45,8 +44,6 @@ struct Swarm {
     age: Option<Duration>,
     is_intact: bool,
     has_server: bool,
-    /// Whether one proposal of a decision may rule out the next, which the store then refuses.
-    may_conflict: bool,
     /// Whether hosts would have refused the clients of `db` after a decision.
     has_refused: bool,
     /// The nodes on which another volume is in the way, and those that cannot reserve their copies.
@@ -96,7 +93,6 @@ impl Swarm {
             age: Some(SECOND),
             is_intact: true,
             has_server: false,
-            may_conflict: false,
             has_refused: false,
             blocked: "",
             damaged: "",
@@ -182,9 +178,6 @@ impl Swarm {
                 .decide(&self.h.store, self.now, self.h.now, &mut self.h.ids)
                 .proposals
             {
-                if self.may_conflict && self.h.are_refused(changes.clone()) {
-                    continue;
-                }
                 self.h.write(changes);
                 self.has_refused |= !crate::expected::expects_task(&self.h.store, &self.db);
             }
