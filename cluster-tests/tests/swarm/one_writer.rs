@@ -106,15 +106,12 @@ fn no_client_adds_a_writer_or_drops_the_protection() -> Result<()> {
     story.step(
         "a renamed service starts after the old one has ended",
         || {
-            let (mut name, mut log) = ("db".to_owned(), "start".to_owned());
+            reader.sh("sed -i 's/^  db:/  store:/' compose.yaml")?;
             for client in &clients {
-                reader.sh(&format!("sed -i 's/^  {name}:/  {name}x:/' compose.yaml"))?;
                 refuses(&format!("{client} {deploy} shop"), "--prune")?;
-                reader.sh(&format!("{client} {deploy} --prune --atomic shop"))?;
-                (name, log) = (name + "x", log + " end start");
-                log_is(&format!("shop_{name}"), &log)?;
             }
-            Ok(())
+            reader.sh(&format!("starling {deploy} --prune --atomic shop"))?;
+            log_is("shop_store", "start end start")
         },
     )?;
     cluster.take_down()

@@ -146,7 +146,7 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
             message: format!(
                 "service {}: {}",
                 model::audit::object_name(&one.spec.name),
-                error.message
+                notation::reason::released::without_rpc_prefix(&error.message)
             ),
             ..error
         })?);
