@@ -1,10 +1,13 @@
 //! The volumes that a failover has left on the former host, although their service or their stack needs them on the new one.
 //!
 //! Such a volume was too new to have a standby. If no task has used it, its claim ends, and the next task creates it beside
-//! the others. Otherwise it may have data, so it moves there once its host is back.
+//! the others. Otherwise it may have data, so it moves there once its host is back. So does the data that an undo has
+//! reinstated there, if the failover came in the middle of it.
 
 use crate::requests::decide_own;
 use model::control::Write;
+use model::stack::StackRestore;
+use model::volume::moves::{Fault, Move};
 use model::volume::standby::Failover;
 use model::{Change, Claim, ClaimState, IdSource, Intent, NodeState, Timestamp};
 use scheduler::Mounter;
@@ -17,13 +20,26 @@ fn arrival(claim: &Claim) -> Option<&Failover> {
     (failover.age.is_some() && failover.to.node == claim.node).then_some(failover)
 }
 
-/// Whether `failover` has left the claim behind, and nothing has tried to move it since.
-fn is_left_by(claim: &Claim, failover: &Failover) -> bool {
+/// The restores that have the claim's volume. Each switch gives it a new claim.
+fn restores<'a>(view: &'a Store, claim: &'a Claim) -> impl Iterator<Item = &'a StackRestore> {
+    let all = view.stacks().filter_map(|it| it.restore.as_deref());
+    all.filter(|it| it.volumes.iter().any(|it| it.name == claim.volume))
+}
+
+/// Whether `failover` has left the claim behind, and no move has had its chance since.
+fn is_left_by(view: &Store, claim: &Claim, failover: &Failover) -> bool {
+    let had_no_chance = |tried: &Move| {
+        // A lost host counts as ready for some seconds after the failover, and may be lost again.
+        let has_returned = (view.node(&claim.node)).is_some_and(|it| it.status.since > tried.since);
+        tried.since < failover.since || (tried.fault == Some(Fault::Other) && has_returned)
+    };
+    let is_undone = |it: &StackRestore| it.at.is_none() && it.since > failover.since;
     claim.host == failover.from
-        && claim.meta.created_at <= failover.since
-        && (claim.moved.as_ref()).is_none_or(|it| it.since < failover.since)
+        && (claim.meta.created_at <= failover.since || restores(view, claim).any(is_undone))
+        && claim.moved.as_deref().is_none_or(had_no_chance)
         && arrival(claim).is_none_or(|it| it.since < failover.since)
         && claim.allows(Intent::Change)
+        && !restores(view, claim).any(StackRestore::is_open)
 }
 
 /// A volume that had files before its claim, as from `compose up`, is new to the swarm too.
@@ -60,7 +76,7 @@ pub(super) fn decide(
         let Some(failover) = arrivals.max_by_key(|it| it.since) else {
             continue;
         };
-        let left = claims.iter().filter(|it| is_left_by(it, failover));
+        let left = claims.iter().filter(|it| is_left_by(view, it, failover));
         let (unused, used): (Vec<&&Claim>, Vec<_>) = left.partition(|it| is_unused(view, it));
         for claim in &unused {
             if view.why_claim_must_stay(claim).is_none() && seen.insert(&claim.volume) {

@@ -14,6 +14,7 @@ use model::actor::STACK_LABEL;
 use model::stack::{self, has_placement};
 use model::volume::standby::{Member, Standbys};
 use model::{Change, Claim, NodeId, Timestamp};
+use notation::mounts::HOST_LABEL;
 use scheduler::{Mounter, VolumeGroups};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -63,6 +64,16 @@ fn standby_nodes(wanted: &Wanted<'_>) -> BTreeSet<NodeId> {
     members.map(|it| it.node.clone()).collect()
 }
 
+/// The stack of a group whose services have several replicas. None if one has rules of its own, which could leave the
+/// whole stack without a standby that fits.
+fn scaled_in<'a>(group: &Wanted<'a>) -> Option<&'a String> {
+    let mut specs = group.mounters.iter().map(|it| &it.service.spec);
+    let stack = specs.clone().next()?.labels.get(STACK_LABEL);
+    stack.filter(|_| {
+        group.policy.is_some() && specs.all(|it| it.concurrent_tasks() > 1 && !has_placement(it))
+    })
+}
+
 impl Coordinator {
     /// Each item is one group, or the parts of a stack. A group whose labels differ from the stack's stays alone.
     pub(super) fn join_stacks<'a>(
@@ -77,10 +88,24 @@ impl Coordinator {
             Vec::from_iter(sharing.filter_map(|it| it.service.spec.labels.get(STACK_LABEL)))
         };
         // A volume that two stacks mount ties them together.
-        let tied = VolumeGroups::of(groups.iter().map(stacks_of).filter(|it| !it.is_empty()));
+        let names = groups.iter().map(stacks_of).filter(|it| !it.is_empty());
+        let scaled = groups.iter().filter_map(scaled_in);
+        let tied = VolumeGroups::of(names.chain(scaled.map(|it| vec![it])));
         let (mut others, mut stacks) = (Vec::new(), BTreeMap::<_, Vec<Vec<Wanted<'a>>>>::new());
-        for group in groups {
-            let Some(stack) = stacks_of(&group).first().and_then(|it| tied.number(it)) else {
+        let (sharing, rest): (Vec<_>, Vec<_>) =
+            groups.into_iter().partition(|it| !stacks_of(it).is_empty());
+        for group in sharing.into_iter().chain(rest) {
+            let fits = |stack: &usize| {
+                let known = stacks.get(&(*stack, &group.claims[0].node));
+                self.stays_scaled(view, &group, known.into_iter().flatten().flatten(), now)
+            };
+            let stack = match stacks_of(&group).first() {
+                Some(name) => tied.number(name),
+                None => scaled_in(&group)
+                    .and_then(|it| tied.number(it))
+                    .filter(fits),
+            };
+            let Some(stack) = stack else {
                 others.push(group);
                 continue;
             };
@@ -121,20 +146,41 @@ impl Coordinator {
         all
     }
 
-    /// Whether `group` stays in the recorded group of a stack that it is no longer tied to. Not if its service has rules of
-    /// its own, which could leave the whole stack without a standby that fits.
+    /// Whether the group of a [scaled](scaled_in) service keeps its standbys beside the `others` of its stack.
+    fn stays_scaled<'a>(
+        &self,
+        view: &Store,
+        group: &Wanted<'_>,
+        mut others: impl Iterator<Item = &'a Wanted<'a>>,
+        now: Duration,
+    ) -> bool {
+        let is_kept = |claim: &&Claim| {
+            active(claim).is_some_and(|it| {
+                !it.is_restored() && self.keeps(view, group, it, now) != Keeps::No
+            })
+        };
+        let own = standby_nodes(group);
+        let is_alike = |other: &Wanted<'_>| {
+            let nodes = standby_nodes(other);
+            other.policy == group.policy && (nodes.is_empty() || !nodes.is_disjoint(&own))
+        };
+        // With the label, it shares the stack's host again once it has one replica.
+        let may_return =
+            (group.mounters.iter()).all(|it| it.service.spec.labels.contains_key(HOST_LABEL));
+        (may_return || group.recorded().is_none())
+            && group.claims.iter().all(is_kept)
+            && others.all(is_alike)
+    }
+
+    /// Whether volumes that no service mounts any more stay in the recorded group of a stack.
     fn stays(&self, view: &Store, group: &Wanted<'_>, stack: &Wanted<'_>, now: Duration) -> bool {
         let first = group.claims[0];
-        let has_no_rules = |it: &&Mounter<'_>| {
-            let spec = &it.service.spec;
-            group.policy == stack.policy && spec.concurrent_tasks() > 1 && !has_placement(spec)
-        };
         active(first).is_some_and(|state| {
             let is_in_it = |claim: &&Claim| active(claim).is_some_and(|it| it.term == state.term);
             !state.is_restored()
                 && first.node == stack.claims[0].node
                 && group.claims.iter().all(is_in_it)
-                && group.mounters.iter().all(has_no_rules)
+                && group.mounters.is_empty()
                 && self.keeps(view, stack, state, now) != Keeps::No
         })
     }
