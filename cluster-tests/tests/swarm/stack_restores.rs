@@ -1,5 +1,6 @@
 //! `stack restore`, which the swarm carries out. Needs root.
 
+mod crossing;
 mod history;
 mod lifetime;
 mod shop;
