@@ -1,6 +1,6 @@
 //! A sample of the simulator's histories of a stack (`sim::volumes::stack`), on real daemons.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::{Story, eventually};
 use test_support::DEADLINE;
 
@@ -37,7 +37,8 @@ fn a_stack_keeps_its_rows_when_its_changes_cross() -> Result<()> {
         for how in ["--dry-run", ""] {
             has(&shop.sh(&format!("{deploy} {how} shop"))?, "--prune")?;
         }
-        shop.sh("sed -i 's/^  store:/  db:/' ../compose.yaml").map(drop)
+        shop.sh("sed -i 's/^  store:/  db:/' ../compose.yaml")
+            .map(drop)
     })?;
     story.step("a volume's restore keeps what it replaces", || {
         shop.await_protection()?;
@@ -55,7 +56,14 @@ fn a_stack_keeps_its_rows_when_its_changes_cross() -> Result<()> {
                 "starling service exec shop_db sh -c 'grep 1 /data/rows && ! grep 3 /data/rows'",
             )
         })?;
-        shop.sh("starling stack restore --undo shop")?;
+        let copies =
+            shop.sh("starling volume copies --format '{{.Kind}} {{.Host}} {{.ID}}' shop_rows")?;
+        let own = format!("old copy {} ", shop.host("current")?.name());
+        let former = copies.lines().find_map(|it| it.strip_prefix(&own));
+        shop.sh(&format!(
+            "starling volume use --force shop_rows {}",
+            former.with_context(|| copies.clone())?
+        ))?;
         reads(&[1, 2, 3])
     })?;
     shop.cluster.take_down()

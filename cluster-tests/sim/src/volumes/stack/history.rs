@@ -213,3 +213,21 @@ fn an_undo_leaves_the_stack_whole_whenever_its_host_is_lost() {
         assert!(world.play((Step::Undo, Fault::LostHost(0), ticks)));
     }
 }
+
+#[test]
+fn a_new_volume_follows_a_failover_once_its_host_is_back() {
+    for ticks in 0..10 {
+        let scene = (Step::WebVolume("media"), Fault::LostHost(0), ticks);
+        assert!(World::with_stack(0).play(scene));
+    }
+}
+
+#[test]
+fn scaling_keeps_the_standbys_of_a_stack_whose_volumes_have_changed() {
+    for change in [Step::Wal, Step::WebVolume(""), Step::WebVolume("media")] {
+        let mut world = World::with_stack(0);
+        for step in [change, Step::Scale] {
+            assert!(world.play((step, Fault::None, 10)));
+        }
+    }
+}

@@ -96,7 +96,8 @@ fn a_volume_that_is_not_protected_or_not_shared_may_get_another_writer() {
             services: deployed(convert(&writer("db", "a", BACKUP), data).1),
             ..Found::default()
         };
-        let outcome = stack::plan(&convert(&new, data).1, &found, false);
+        let plan = stack::plan(&convert(&new, data).1, &found, false).unwrap();
+        let outcome = stack::ensure_no_orphan_is_joined(&plan, &found);
         assert_eq!(outcome.is_err(), is_refused, "{data}");
     }
     // A service of the file begins to write beside one that has left it.
