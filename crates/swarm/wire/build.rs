@@ -64,6 +64,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.objects.LabelledToken",
             ".starling.objects.UnlockKey",
             ".starling.objects.SecretOrConfigSpec",
+            ".starling.objects.StackVariable",
             ".starling.objects.RegistryAuth",
             ".starling.log.JoinSecrets",
             ".starling.objects.S3Access",

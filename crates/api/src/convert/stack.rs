@@ -234,6 +234,7 @@ pub(crate) fn history(
             options: it.options.clone().into(),
             volumes: it.volumes.iter().map(volume).collect(),
         }),
+        variables: stack.variables.iter().map(|it| it.name.clone()).collect(),
         revisions,
         rollback_to: default_target(stack, services).unwrap_or(0),
         kept: Vec::from_iter(BTreeSet::from_iter(kept.map(|id| id.to_string()))),

@@ -156,6 +156,7 @@ fn response(route: &str, written: Written) -> Result<Response<Body>, ApiError> {
             | "config.remove"
             | "network.remove"
             | "stack.forget"
+            | "stack.set_variables"
             | "user.remove"
             | "receiver.remove"
             | "address.move"

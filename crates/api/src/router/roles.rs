@@ -53,6 +53,7 @@ fn here(route: &str) -> &'static [UserRole] {
         | "stack.inspect_restore"
         | "swarm.problems"
         | "swarm.relocations" => &[Viewer, Deployer],
+        "stack.variables" | "stack.set_variables" => &[Deployer],
         "stack.deploy" | "stack.rollback" | "stack.promote" | "stack.forget" => &[Deployer],
 
         // Clients use `registry.inspect` to pin an image to its digest.
@@ -198,6 +199,8 @@ mod tests {
         --d POST /stacks/{name}/deploy
         --d POST /stacks/{name}/rollback
         -vd GET /stacks/{name}/restore
+        --d GET /stacks/{name}/variables
+        --d POST /stacks/{name}/variables
         --d POST /stacks/{name}/promote
         mvd GET /tasks
         -vd GET /tasks/{id}

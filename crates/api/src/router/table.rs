@@ -17,7 +17,7 @@ use crate::routes::{
 };
 use crate::routes::{hosts, notify, one_off, port_forward, reboots, what_if};
 use crate::routes::{
-    stack_copy, stack_deploy, stack_list, stack_protection, stack_restore, stacks,
+    stack_copy, stack_deploy, stack_list, stack_protection, stack_restore, stack_variables, stacks,
 };
 use crate::{body, build};
 use http::StatusCode;
@@ -288,6 +288,8 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/stacks/{name}/restore"  "stack.inspect_restore" Read Service Client |call, name| stack_restore::inspect(call, name).await;
     POST   "/stacks/{name}/restore"  "stack.restore"  Write Service Client |call, name| stack_restore::begin(call, name).await;
     POST   "/stacks/{name}/copy"     "stack.copy"     Write Service Client |call, name| stack_copy::start(call, name).await;
+    GET    "/stacks/{name}/variables" "stack.variables" Read Service Client |call, name| stack_variables::read(call, name).await;
+    POST   "/stacks/{name}/variables" "stack.set_variables" Write Service Client |call, name| stack_variables::update(call, name).await;
     POST   "/stacks/{name}/promote"  "stack.promote"  Write Service Client |call, name| stacks::promote(call, name).await;
 
     GET "/tasks"           "task.list"    Read Task Client |call| tasks::list(call).await;

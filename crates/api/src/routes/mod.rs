@@ -51,6 +51,7 @@ mod stack_host_names;
 pub(crate) mod stack_list;
 pub(crate) mod stack_protection;
 pub(crate) mod stack_restore;
+pub(crate) mod stack_variables;
 pub(crate) mod stacks;
 pub(crate) mod swarm;
 mod swarm_ca;

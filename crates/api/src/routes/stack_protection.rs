@@ -105,7 +105,7 @@ fn sync_room(active: &[&Node], claims: &[Arc<Claim>]) -> Option<u64> {
     Some(MAX_SYNC_VOLUMES.saturating_sub(*least.get(1)?) as u64)
 }
 
-/// After a rollback or a return, the volumes that only the undone revisions had are out of date too.
+/// After a rollback or a return, the volumes that only the undone revisions had are out of date too, and their sources are rejected.
 fn record_of(stack: &Stack) -> Option<StackRecord> {
     let mut record: StackRecord = serde_json::from_str(stack.record()).ok()?;
     let revisions = stack.revisions.iter().rev();
@@ -120,6 +120,8 @@ fn record_of(stack: &Stack) -> Option<StackRecord> {
     let in_use = volumes(stack.last()?);
     for undone in stack.revisions.iter().filter(|it| it.number > restored) {
         (record.superseded).extend(volumes(undone).difference(&in_use).cloned());
+        let own = serde_json::from_str::<StackRecord>(&undone.source.record).unwrap_or_default();
+        (record.rejected_builds).extend(own.builds.into_values().map(|it| it.sources));
     }
     Some(record)
 }

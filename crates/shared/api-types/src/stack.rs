@@ -79,6 +79,22 @@ go_json! {
         kept: Vec<String> = "Kept",
         /// They stay after `stack rm`, while one of the volumes has a claim. Absent under a hold.
         settings: Option<StackSettings> = "Settings" omitempty,
+        /// The names of the variables that the swarm keeps for its deploys.
+        variables: Vec<String> = "Variables" omitempty,
+    }
+
+    /// The response to `GET /stacks/{name}/variables`.
+    pub struct StackVariables {
+        /// The values, by name.
+        values: crate::StringMap = "Values",
+    }
+
+    /// The body of `POST /stacks/{name}/variables`. The variables that it does not name stay.
+    pub struct StackVariablesUpdate {
+        /// The values to add or replace, by name.
+        set: crate::StringMap = "Set" omitempty,
+        /// The names to remove. Each must exist.
+        remove: Vec<String> = "Remove" omitempty,
     }
 
     /// What the next deploy of a stack continues.

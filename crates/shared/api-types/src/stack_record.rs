@@ -10,6 +10,8 @@ pub const TRACKED: &str = "tracked";
 pub const UNTRACKED: &str = "untracked";
 /// The origin of a variable that a tracked file has only with changes that are not committed.
 pub const MODIFIED: &str = "modified";
+/// The origin of a variable that the swarm keeps.
+pub const SWARM: &str = "swarm";
 
 go_json! {
     /// What a deploy had. Paths are relative to the project's directory, as in `./data`.
@@ -20,6 +22,16 @@ go_json! {
         variable_files: Vec<String> = "VariableFiles" omitempty,
         /// The Compose files, in order.
         files: Vec<RecordedFile> = "Files" omitempty,
+        /// Whether flags have named those, so that the next deploy reads them without flags.
+        names_files: bool = "NamesFiles" omitempty,
+        /// The values of `--env-file` that are in the checkout.
+        env_files: Vec<String> = "EnvFiles" omitempty,
+        /// The values of `--profile`.
+        profiles: Vec<String> = "Profiles" omitempty,
+        /// The images that deploys have built, by the keys of their services.
+        builds: BTreeMap<String, RecordedBuild> = "Builds" omitempty,
+        /// The digests of the sources that were rolled back.
+        rejected_builds: Vec<String> = "RejectedBuilds" omitempty,
         /// The variables that were set, and had an effect.
         variables: Vec<RecordedVariable> = "Variables" omitempty,
         uploads: Vec<RecordedUpload> = "Uploads" omitempty,
@@ -27,6 +39,14 @@ go_json! {
         mounts: Vec<RecordedMount> = "Mounts" omitempty,
         /// The unused volumes whose data was carried to another one, and is out of date since.
         superseded: Vec<String> = "Superseded" omitempty,
+    }
+
+    /// The last build of a service's image.
+    pub struct RecordedBuild {
+        /// A digest of its sources; empty if they were not committed.
+        sources: String = "Sources" omitempty,
+        /// The ID of the image.
+        image: String = "Image" omitempty,
     }
 
     /// A file of the checkout.
@@ -45,7 +65,7 @@ go_json! {
         name: String = "Name",
         /// The file that has set it; empty for the client's environment.
         file: String = "File" omitempty,
-        /// The origin of that file, or `modified`.
+        /// The origin of that file, `modified`, or `swarm`.
         origin: String = "Origin" omitempty,
         /// Whether the file is a service's `env_file`.
         is_env_file: bool = "EnvFile" omitempty,
@@ -60,6 +80,8 @@ go_json! {
         /// A checksum of those bytes, which tells whether the service still has that text.
         around: u64 = "Around" omitempty,
         is_empty: bool = "Empty" omitempty,
+        /// Whether a tracked template beside the file, such as `.env.example`, has another value.
+        differs_from_template: bool = "NotTemplate" omitempty,
     }
 
     /// The source of a bind whose files were uploaded.

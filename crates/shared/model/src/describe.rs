@@ -83,6 +83,7 @@ impl Write {
                         return WriteDescription { action: None, object: Name(&write.name) };
                     }
                     StackAction::Restore(_) => "restore",
+                    StackAction::Variables(_) => "set_variables",
                     StackAction::Promote => "promote",
                     StackAction::Forget => "forget",
                 };

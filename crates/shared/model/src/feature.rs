@@ -136,7 +136,7 @@ features! {
     ClosedClones:     "the tasks of a closed clone",          V0_8, OwnNode;
     EarlierRestores:  "the undo of a restore before the last", V0_8, Managers;
     ChosenCopies:     "the switch of one volume by the swarm", V0_8, Managers;
-    StackSettings:    "the options and volumes of a stack",   V0_8, Managers;
+    StackSettings:    "the settings and variables of a stack", V0_8, Managers;
     HostRoutes:       "the routes that hosts report",         V0_8, Managers;
 }
 

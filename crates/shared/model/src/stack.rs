@@ -8,12 +8,14 @@ mod restore;
 mod rollback;
 mod settings;
 mod switches;
+mod variables;
 
 pub use history::*;
 pub use restore::{MAX_RESTORED_VOLUMES, RestorePhase, RestoredVolume, StackRestore};
 pub use rollback::RollbackStep;
 pub use settings::{Claims, Origin, StackMount, StackOptions, StackSettings, StackVolume};
 pub use switches::{switched_volume, switches};
+pub use variables::{StackVariable, VariableEdit};
 
 use crate::actor::STACK_LABEL;
 use crate::task::Placement;

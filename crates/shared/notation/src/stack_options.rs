@@ -44,9 +44,33 @@ pub struct StackOptions {
     pub accepted: Texts,
 }
 
+/// The variables that begin with this are settings of the client.
+pub const LOADER_PREFIX: &str = "COMPOSE_";
+/// The bytes of a variable's name.
+const MAX_VARIABLE_NAME: usize = 255;
+
 /// Whether a service with these labels, or one of its tasks, belongs to a protected stack.
 pub fn is_protected(labels: &Texts) -> bool {
     labels.get(PROTECTED_LABEL).is_some_and(|it| it != "false")
+}
+
+/// Checks the name of a variable that the swarm is to keep for a stack.
+///
+/// # Errors
+/// The text does not repeat an invalid name, which may be a misplaced password.
+pub fn check_variable(name: &str) -> Result<(), String> {
+    let is_plain = |it: char| it.is_alphanumeric() || "_.-[]/".contains(it);
+    if name.is_empty() || name.len() > MAX_VARIABLE_NAME || !name.chars().all(is_plain) {
+        return Err(format!(
+            "a variable's name must have 1 to {MAX_VARIABLE_NAME} letters, digits or _ . -"
+        ));
+    }
+    match name.starts_with(LOADER_PREFIX) {
+        true => Err(format!(
+            "{name} would choose the files of other people's deploys: pass -c, --env-file or --profile, which a protected stack remembers"
+        )),
+        false => Ok(()),
+    }
 }
 
 impl StackOptions {

@@ -31,7 +31,7 @@ pub(crate) fn write(view: &Store, grant: &Grant, write: &mut StackWrite) -> Verd
             waiting.try_for_each(|it| service::existing(view, grant, it))
         }
         StackAction::Restore(_) => require(false, || "only an admin restores a stack".into()),
-        StackAction::Forget => Ok(()),
+        StackAction::Variables(_) | StackAction::Forget => Ok(()),
     }
 }
 

@@ -112,7 +112,12 @@ fn stack(stack: &Stack) -> u64 {
         .iter()
         .map(|it| OBJECT + length(&it.failure));
     let settings = stack.settings.as_ref().map_or(0, length);
-    OBJECT + settings + revisions.chain(stack.specs().map(spec)).sum::<u64>()
+    let variables = stack
+        .variables
+        .iter()
+        .map(|it| it.size() as u64)
+        .sum::<u64>();
+    OBJECT + settings + variables + revisions.chain(stack.specs().map(spec)).sum::<u64>()
 }
 
 fn task(task: &Task) -> u64 {

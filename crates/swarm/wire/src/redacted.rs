@@ -89,6 +89,14 @@ impl Debug for objects::LabelledToken {
     }
 }
 
+impl Debug for objects::StackVariable {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("StackVariable")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
 impl Debug for objects::SecretOrConfigSpec {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("SecretOrConfigSpec")

@@ -3,7 +3,7 @@
 //! A deploy or a rollback is one proposal, which writes all services and records the revision. So no stack is half
 //! written, and the leader needs no client to finish or to return it. Only the last revision can be open.
 
-use super::{StackRestore, StackSettings};
+use super::{StackRestore, StackSettings, StackVariable, VariableEdit};
 use crate::handover::Handover;
 use crate::{Meta, SecretOrConfigId, ServiceId, ServiceSpec, TaskId, Timestamp};
 use std::ops::RangeInclusive;
@@ -16,7 +16,7 @@ pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
 pub const TIMEOUTS: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
 
-/// A stack with its history. Written by the store. It lasts while it has services, or one of its volumes has a claim.
+/// A stack with its history. Written by the store. It lasts while it has services or variables, or one of its volumes has a claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stack {
     /// The value of its services' stack label.
@@ -29,6 +29,8 @@ pub struct Stack {
     pub restore: Option<Box<StackRestore>>,
     /// Absent only while the log has a format before [`Feature::StackSettings`](crate::Feature::StackSettings).
     pub settings: Option<Box<StackSettings>>,
+    /// By name. Only its deployers may read the values.
+    pub variables: Vec<StackVariable>,
 }
 
 /// The services of a stack at one time.
@@ -153,6 +155,8 @@ pub enum StackAction {
     RollbackCode(u64),
     /// Begins a restore, or records its next step.
     Restore(Box<StackRestore>),
+    /// Changes [`Stack::variables`].
+    Variables(VariableEdit),
     /// Promotes all canaries.
     Promote,
     /// Removes the revisions of a stack that has no services, and the volumes of a [disposable](super::disposable) one.
@@ -217,6 +221,8 @@ pub enum StackStep {
     Amend(String),
     /// Replaces [`Stack::restore`]. Refused unless it has the next [`StackRestore::step`].
     Restore(Box<StackRestore>),
+    /// Changes [`Stack::variables`].
+    Variables(VariableEdit),
     /// Lets a job that has just got an earlier spec count as completed, without a run.
     SkipRun(ServiceId),
     /// Replaces a service's part in handovers.

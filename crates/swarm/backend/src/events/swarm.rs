@@ -199,6 +199,10 @@ pub fn of_stack(old: Option<&Stack>, new: Option<&Stack>, index: u64, now: i64) 
         attributes.insert("phase".into(), restore.phase.name().into());
         return is_news.then(|| indexed("stack", action, name, attributes, index, now));
     }
+    let [had, has] = [old, new].map(|it| it.map_or(&[][..], |it| &it.variables));
+    if had != has && old.map_or(0, Stack::number) == new.map_or(0, Stack::number) {
+        return Some(indexed("stack", "variables", name, attributes, index, now));
+    }
     // A stack that only its volumes keep counts as removed.
     let [old, new] = [old, new].map(|it| it.filter(|it| it.last().is_some()));
     let last = new.or(old)?.last()?;

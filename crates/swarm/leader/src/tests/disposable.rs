@@ -484,3 +484,26 @@ fn a_restored_swarm_deletes_nothing_while_it_waits_for_its_nodes() {
     h.write(vec![Change::Recovery(end)]);
     assert_eq!(orders(&h), ["a deletes pr-1_data"]);
 }
+
+#[test]
+fn only_a_disposable_stack_loses_its_variables_with_its_services() {
+    let mut h = swarm();
+    for (user, stack, stays) in [("previews", "pr-1", false), ("team", "pr-2", true)] {
+        deploy(&mut h, user, db(stack));
+        let edit = model::stack::VariableEdit {
+            set: vec![model::stack::StackVariable {
+                name: "KEY".into(),
+                ..Default::default()
+            }],
+            remove: Vec::new(),
+        };
+        let write = of_stack(&h, stack, StackAction::Variables(edit));
+        ask(&mut h, user, write).unwrap();
+        remove(&mut h, stack);
+        let has = h
+            .store
+            .stack(stack)
+            .is_some_and(|it| it.variables.len() == 1);
+        assert_eq!(has, stays, "{stack}");
+    }
+}

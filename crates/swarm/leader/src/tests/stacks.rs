@@ -14,6 +14,7 @@ mod returns;
 mod rights;
 mod settings;
 mod stops;
+mod variables;
 mod writers;
 
 use super::*;

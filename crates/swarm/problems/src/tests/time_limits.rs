@@ -35,6 +35,7 @@ fn a_restore_is_stuck_once_a_phase_has_kept_the_services_stopped_for_30_seconds(
                 ..StackRestore::default()
             })),
             settings: None,
+            variables: Vec::new(),
         };
         stacks::restore(&stack, Timestamp(0) + after).is_some()
     };

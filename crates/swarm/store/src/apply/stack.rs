@@ -76,6 +76,10 @@ impl Run<'_> {
                 stack.restore = Some(restore.clone());
                 self.put(stack);
             }
+            StackStep::Variables(edit) => {
+                stack.variables = edit.applied_to(&stack.variables);
+                self.put(stack);
+            }
             StackStep::SkipRun(id) => {
                 let mut service = Service::clone(&*self.tables.known_service(id)?);
                 let run = service.job.as_mut();

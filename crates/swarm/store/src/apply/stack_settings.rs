@@ -1,5 +1,5 @@
 //! Keeps the [settings](model::stack::StackSettings) of stacks current. They and the last restore stay without services,
-//! for as long as one of the stack's volumes has a claim.
+//! for as long as the stack has variables, or one of its volumes has a claim.
 
 use super::Run;
 use crate::tables::Tables;
@@ -7,6 +7,7 @@ use crate::{Changed, Event, since};
 use model::stack::{self, Claims, Stack};
 use model::{Change, Claim};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 impl Claims for Tables {
     fn has(&self, volume: &str) -> bool {
@@ -85,12 +86,22 @@ impl Run<'_> {
 
     /// Removes the revisions of a stack without services.
     pub(super) fn forget_stack(&mut self, name: &String) {
-        let Some(old) = self.tables.stacks.get(name).cloned() else {
+        let Some(mut old) = self.tables.stacks.get(name).cloned() else {
             return;
         };
+        // The next stack of that name may be somebody else's.
+        let is_disposable =
+            (self.tables.cluster()).is_some_and(|it| it.users.disposable.contains_key(name));
+        let drops_variables = is_disposable && !old.variables.is_empty();
+        if drops_variables {
+            Arc::make_mut(&mut old).variables.clear();
+        }
         if !self.is_kept(&old) {
             self.remove::<Stack>(name);
-        } else if !old.revisions.is_empty() || self.format < since::STACK_SETTINGS {
+        } else if drops_variables
+            || !old.revisions.is_empty()
+            || self.format < since::STACK_SETTINGS
+        {
             self.put(Stack {
                 revisions: Vec::new(),
                 ..Stack::clone(&old)
@@ -101,6 +112,7 @@ impl Run<'_> {
     /// Whether it stays without services. An open restore does in any case, or its volumes could remain half switched.
     fn is_kept(&self, stack: &Stack) -> bool {
         stack.open_restore().is_some()
+            || !stack.variables.is_empty()
             || (self.format >= since::STACK_SETTINGS
                 && volumes(stack).any(|it| self.tables.has(it)))
     }

@@ -97,6 +97,7 @@ fn record(f: &mut Fixture, cause: StackCause) {
         revisions: vec![Arc::new(revision)],
         restore: None,
         settings: None,
+        variables: Vec::new(),
     };
     f.store.tables.stacks.insert("shop".into(), Arc::new(stack));
 }

@@ -6,13 +6,15 @@ use model::handover::{Handover, LentRoute};
 use model::stack::{
     DeployedService, Origin, RestoredVolume, Stack, StackAction, StackChange, StackDeploy,
     StackFailure, StackMember, StackMount, StackOptions, StackRestore, StackRevision,
-    StackSettings, StackSource, StackStep, StackVolume, StackWrite,
+    StackSettings, StackSource, StackStep, StackVariable, StackVolume, StackWrite, VariableEdit,
 };
 
 const SPEC: Required = Required("the spec of a service");
 
 messages! {
-    Stack = pb::Stack { name, meta: Required("the metadata of a stack"), revisions, restore, settings }
+    Stack = pb::Stack { name, meta: Required("the metadata of a stack"), revisions, restore, settings, variables }
+    StackVariable = pb::StackVariable { name, value }
+    VariableEdit = pb::VariableEdit { set, remove }
     StackSettings = pb::StackSettings { options: OmitDefault, volumes }
     StackVolume = pb::StackVolume { name, origin: Required("the origin of a volume (or it is unknown)"), mounts }
     StackMount = pb::StackMount { service, target, subpath, is_writable }
@@ -47,12 +49,12 @@ oneof! {
         Judge = Judge(pb::JudgeStack) { outcome, failure }
         Hand = Hand(pb::HandOver) { service, from: OmitDefault, to: OmitDefault }
     }
-    values { SkipRun.0 = SkipRun, Amend.0 = Amend, Restore.0 = Restore }
+    values { SkipRun.0 = SkipRun, Amend.0 = Amend, Restore.0 = Restore, Variables.0 = Variables }
     units { Forget = Forget(true) }
 }
 
 oneof! {
     StackAction = control::stack_write::Action;
-    values { Deploy.0 = Deploy, Rollback.0 = Rollback, RollbackCode.0 = RollbackCode, Restore.0 = Restore }
+    values { Deploy.0 = Deploy, Rollback.0 = Rollback, RollbackCode.0 = RollbackCode, Restore.0 = Restore, Variables.0 = Variables }
     units { Promote = Promote(true), Forget = Forget(true) }
 }

@@ -7,7 +7,7 @@ use wire::raft;
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 26] = [
+const CARRIERS: [(&str, &str); 27] = [
     ("ca", "IssueRequest.token"),
     ("log", "JoinSecrets.worker_token"),
     ("log", "JoinSecrets.manager_token"),
@@ -18,6 +18,7 @@ const CARRIERS: [(&str, &str); 26] = [
     ("objects", "LabelledToken.secret"),
     ("objects", "UnlockKey.secret"),
     ("objects", "SecretOrConfigSpec.data"),
+    ("objects", "StackVariable.value"),
     ("objects", "S3Access.secret_key"),
     ("objects", "BackupTarget.key"),
     ("objects", "BackupTarget.wrapping_key"),
@@ -282,6 +283,14 @@ fn destinations_and_orders_of_backups_hide_keys_and_credentials() {
         ..Default::default()
     });
     keeps(&model::volume::backup::Destination::try_from(destination).unwrap());
+}
+
+#[test]
+fn the_variables_of_stacks_hide_their_values() {
+    keeps(&objects::StackVariable {
+        name: "KEY".into(),
+        value: text().into(),
+    });
 }
 
 #[test]

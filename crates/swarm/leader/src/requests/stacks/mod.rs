@@ -17,7 +17,7 @@ use model::control::{ControlError, Written};
 use model::service::RevisionCause;
 use model::stack::{
     self, DeployedService, Stack, StackAction, StackCause, StackChange, StackDeploy, StackFailure,
-    StackOutcome, StackSource, StackStep, StackWrite, TIMEOUTS,
+    StackOutcome, StackSource, StackStep, StackWrite, TIMEOUTS, VariableEdit,
 };
 use model::{Change, Feature, Service, validate};
 use notation::mounts::MAX_RECORD_BYTES;
@@ -49,7 +49,10 @@ pub(super) fn write(context: &mut RequestContext<'_>, write: StackWrite) -> Plan
         ));
     }
     if stack.open_restore().is_some()
-        && !matches!(action, StackAction::Restore(_) | StackAction::Forget)
+        && !matches!(
+            action,
+            StackAction::Restore(_) | StackAction::Variables(_) | StackAction::Forget
+        )
     {
         return precondition(restore::in_progress(&name));
     }
@@ -58,6 +61,7 @@ pub(super) fn write(context: &mut RequestContext<'_>, write: StackWrite) -> Plan
         StackAction::Deploy(plan) => deploy(context, stack, plan)?,
         StackAction::Rollback(to) => rollback(context, stack, to, false)?,
         StackAction::RollbackCode(to) => rollback(context, stack, to, true)?,
+        StackAction::Variables(edit) => set_variables(context.view, stack, edit)?,
         StackAction::Promote => promote(context, stack)?,
         StackAction::Forget => vec![change(stack, StackStep::Forget)],
     };
@@ -134,6 +138,31 @@ fn begin<'a, 'b>(
     Ok(draft)
 }
 
+/// The names of its services begin with it.
+fn check_name(name: &str) -> Result<(), Rejected> {
+    match name.len() {
+        1..=validate::MAX_NAME_LEN => Ok(()),
+        _ => invalid(format!(
+            "the name of a stack must have 1 to {} characters",
+            validate::MAX_NAME_LEN
+        )),
+    }
+}
+
+fn set_variables(view: &Store, stack: &Stack, edit: VariableEdit) -> Result<Vec<Change>, Rejected> {
+    if !view.has(Feature::StackSettings) {
+        return precondition(
+            "the variables of a stack need Starling 0.8.0 on all managers: upgrade them, and run 'starling swarm end-hold'",
+        );
+    }
+    check_name(&stack.name)?;
+    edit.check(&stack.variables).or_else(invalid)?;
+    let is_news = edit.applied_to(&stack.variables) != stack.variables;
+    Ok(Vec::from_iter(
+        is_news.then(|| change(stack, StackStep::Variables(edit))),
+    ))
+}
+
 fn check_plan(name: &str, plan: &StackDeploy) -> Result<(), Rejected> {
     let StackSource {
         commit,
@@ -151,13 +180,7 @@ fn check_plan(name: &str, plan: &StackDeploy) -> Result<(), Rejected> {
     if plan.timeout.is_some_and(|it| !TIMEOUTS.contains(&it)) {
         return invalid("the timeout of an atomic deploy must be between 1s and 24h");
     }
-    // The names of its services begin with it.
-    if name.is_empty() || name.len() > validate::MAX_NAME_LEN {
-        return invalid(format!(
-            "the name of a stack must have 1 to {} characters",
-            validate::MAX_NAME_LEN
-        ));
-    }
+    check_name(name)?;
     if plan.services.len() > MAX_SERVICES {
         return too_large(name);
     }

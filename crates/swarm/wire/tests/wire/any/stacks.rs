@@ -85,16 +85,28 @@ pub fn stack() -> BoxedStrategy<Arc<Stack>> {
         vec(revision, 0..3),
         of(restore()),
         of(settings()),
+        variable_edit(),
     )
-        .prop_map(|(name, meta, revisions, restore, settings)| {
+        .prop_map(|(name, meta, revisions, restore, settings, edit)| {
             Arc::new(Stack {
                 name,
                 meta,
                 revisions,
                 restore,
                 settings,
+                variables: edit.set,
             })
         })
+        .boxed()
+}
+
+fn variable_edit() -> BoxedStrategy<VariableEdit> {
+    let variable = (text(), text()).prop_map(|(name, value)| StackVariable {
+        name,
+        value: model::secret_or_config::SecretOrConfigData(value.as_bytes().into()),
+    });
+    (vec(variable, 0..2), texts())
+        .prop_map(|(set, remove)| VariableEdit { set, remove })
         .boxed()
 }
 
@@ -263,6 +275,7 @@ pub fn change() -> BoxedStrategy<Box<StackChange>> {
             to
         }),
         restore().prop_map(StackStep::Restore),
+        variable_edit().prop_map(StackStep::Variables),
         Just(StackStep::Forget),
     ];
     (text(), any::<u64>(), step)
@@ -288,6 +301,7 @@ pub fn write() -> BoxedStrategy<StackWrite> {
         any::<u64>().prop_map(StackAction::Rollback),
         any::<u64>().prop_map(StackAction::RollbackCode),
         restore().prop_map(StackAction::Restore),
+        variable_edit().prop_map(StackAction::Variables),
         Just(StackAction::Promote),
         Just(StackAction::Forget),
     ];
