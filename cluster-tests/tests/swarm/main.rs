@@ -1,6 +1,7 @@
 //! Services, nodes and networks of a cluster, on real processes. Needs root.
 
 mod addresses;
+mod any_checkout;
 mod audit;
 mod autolock;
 mod backup;

@@ -304,7 +304,7 @@ impl Shop {
             "mkdir checkout; cd checkout; {}; ls -A",
             fetch.context("no command")?.1
         ))?;
-        ensure!(fetched == ".env\napp.conf\n", "{fetched}");
+        ensure!(fetched == "app.conf\n", "{fetched}");
         ensure!(
             self.docker_state()? == before,
             "Docker has changed: {before}"
@@ -452,7 +452,7 @@ impl Shop {
 
     fn deploy(&self, reader: &Reader) -> Result<()> {
         fs::write(reader.dir().join("compose.yaml"), SHOP)?;
-        reader.sh("cp checkout/.env checkout/app.conf .")?;
+        reader.sh("cp checkout/app.conf .")?;
         let check = reader.sh("starling migrate --from ssh://old --check shop")?;
         has_all(&check, &["deploy: rehearsed"])?;
         reader.sh("starling stack deploy --protect --detach=false shop")?;

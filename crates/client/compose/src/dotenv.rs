@@ -35,6 +35,20 @@ pub(crate) struct Reader<'a> {
     pub(crate) dialect: Dialect<'a>,
 }
 
+/// The variables of a file by itself, as Compose reads them without an environment.
+pub fn variables_of(file: &str, text: &str) -> Result<(Texts, Vec<Warning>), Error> {
+    let mut warnings = Vec::new();
+    let mut reader = Reader {
+        outer: &|_| None,
+        warnings: &mut warnings,
+        values: Texts::new(),
+        names: Default::default(),
+        dialect: Dialect::StackVariables,
+    };
+    reader.read(file, text, false)?;
+    Ok((reader.values, warnings))
+}
+
 /// The name and value of a line in Docker's stacks. `None` if they refuse it or it has no variable.
 pub(crate) fn as_written(line: &str) -> Option<(&str, Option<&str>)> {
     let line = line.trim_start();

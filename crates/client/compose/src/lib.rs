@@ -20,6 +20,7 @@ pub mod stack;
 mod yaml;
 
 pub use document::Document;
+pub use dotenv::variables_of;
 pub use interpolate::Variable;
 pub use load::{FILE_NAMES, Loaded, load, merged};
 pub use model::*;

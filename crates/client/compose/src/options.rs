@@ -61,6 +61,8 @@ pub struct Options {
     pub is_stack: bool,
     /// Whether the stack's files were written for Compose, so that nobody expects what Docker's stacks would do.
     pub is_protected: bool,
+    /// The variables that the swarm keeps for the stack. They stand for its `.env`, and replace the values of any file.
+    pub swarm_variables: Texts,
     /// In a protected stack, values that take precedence over the client's. Their `env_file` may be missing.
     pub fallbacks: Vec<Fallback>,
     /// Whether the load only finds out what the client lacks. Any `env_file` may then be missing, and the fallbacks only
@@ -77,6 +79,11 @@ pub struct Options {
 }
 
 impl Options {
+    /// Whether the loader notes how the files use variables.
+    pub(crate) fn notes_variables(&self) -> bool {
+        self.is_protected || !self.swarm_variables.is_empty()
+    }
+
     /// Whether to warn where Docker's stacks read the files differently.
     pub(crate) fn compares_with_docker(&self) -> bool {
         self.is_stack && !self.is_protected

@@ -204,7 +204,7 @@ impl Move<'_> {
         ];
         has_all(&self.reader.sh(elsewhere)?, &phrases)?;
         self.reader
-            .sh("echo MODE=live >>.env; chmod 644 app.conf")?;
+            .sh("rm .env; starling stack env set shop MODE=live; chmod 644 app.conf")?;
         self.docker("docker exec shop-web-1 rm /tmp/sick")?;
         eventually("web is healthy", DEADLINE, || {
             has_all(&self.docker("docker ps")?, &["(healthy)"])

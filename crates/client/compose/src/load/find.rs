@@ -10,7 +10,7 @@ use crate::interpolate::expand;
 use crate::paths::{is_address, join, parent};
 use crate::schema::Field;
 use crate::yaml::Node;
-use crate::{Error, Texts, Warning, dotenv};
+use crate::{Error, Flags, Texts, Warning, dotenv};
 
 /// The names under which a directory's Compose file is found, in the order of preference.
 pub const FILE_NAMES: [&str; 4] = [
@@ -74,6 +74,8 @@ impl Loader<'_> {
             };
         self.project.environment = options.environment.clone();
         (self.project.environment).extend(fallbacks(options).filter(|_| !options.is_trial));
+        (self.project.environment).extend(options.swarm_variables.clone());
+        self.project.inputs.of_swarm = options.swarm_variables.keys().cloned().collect();
         let env_files = self.given_or(&options.env_files, "COMPOSE_ENV_FILES", ",");
         let env_files: Vec<String> = env_files.iter().map(|it| join(here, it)).collect();
         let start = directory_of(&options.files);
@@ -87,7 +89,13 @@ impl Loader<'_> {
             });
         }
         if options.is_protected {
-            self.project.inputs.working_directory.clone_from(here);
+            let inputs = &mut self.project.inputs;
+            inputs.working_directory.clone_from(here);
+            inputs.flags = Flags {
+                names_files: !options.files.is_empty(),
+                env_files: options.env_files.iter().map(|it| join(here, it)).collect(),
+                profiles: options.profiles.clone(),
+            };
         }
         if self.project.files.is_empty() {
             self.project.files = self.search(&start)?;
@@ -186,6 +194,9 @@ impl Loader<'_> {
             read.push(default);
         }
         let (mut values, asked) = (reader.values, asked.take());
+        for (name, file) in &sources {
+            inputs.note_replaced(options, file, values.get_key_value(name).into_iter());
+        }
         if options.is_protected {
             inputs.variable_files.extend(read.iter().cloned());
             for (name, file) in sources {

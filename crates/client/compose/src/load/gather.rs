@@ -140,7 +140,7 @@ impl Loader<'_> {
         let is_raw = self.options.no_interpolation;
         document.walk(&[], &mut |path, node| {
             if let Some(text) = node.text().filter(|it| !is_raw && it.contains('$')) {
-                if self.options.is_protected {
+                if self.options.notes_variables() {
                     let text = (text, &node.location);
                     (self.project.inputs).note_text(self.options, path, text, variables);
                 }

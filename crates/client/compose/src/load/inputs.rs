@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use super::Loader;
 use crate::interpolate::expand;
 use crate::yaml::SourceLocation;
-use crate::{Inputs, Options, Texts};
+use crate::{Error, Inputs, Options, Texts};
 
 impl Inputs {
     /// `path` leads to the text that uses the variable.
@@ -17,7 +17,7 @@ impl Inputs {
         has_effect: bool,
     ) {
         let (service, key) = match path {
-            _ if !options.is_protected || name == "COMPOSE_PROJECT_NAME" => return,
+            _ if !options.notes_variables() || name == "COMPOSE_PROJECT_NAME" => return,
             // What an extension has counts where an alias repeats it. A deploy without a build needs no arguments.
             [key, ..] if key.starts_with("x-") => return,
             ["services", _, "build" | "develop", ..] => return,
@@ -48,10 +48,28 @@ impl Inputs {
         value: &String,
     ) -> Option<String> {
         let is_kept = !options.is_trial && fallbacks(options).any(|it| it.0 == name);
-        if is_kept || (options.environment.get(name) == Some(value) && !value.is_empty()) {
+        if is_kept
+            || options.swarm_variables.contains_key(name)
+            || (options.environment.get(name) == Some(value) && !value.is_empty())
+        {
             return Some(String::new());
         }
         self.sources.get(&(name.into(), value.clone())).cloned()
+    }
+
+    /// Notes that the swarm has other values than `file`.
+    pub(super) fn note_replaced<'a>(
+        &mut self,
+        options: &Options,
+        file: &str,
+        values: impl Iterator<Item = (&'a String, &'a String)>,
+    ) {
+        for (name, value) in values {
+            if (options.swarm_variables.get(name)).is_some_and(|it| it != value) {
+                let names = self.replaced.entry(file.into()).or_default();
+                names.insert(name.clone());
+            }
+        }
     }
 
     /// Notes the variables in a text of a Compose file.
@@ -97,6 +115,21 @@ impl Inputs {
 }
 
 impl Loader<'_> {
+    /// A shell may have a developer's value by accident, and a pipeline's on purpose, so neither side can win.
+    pub(super) fn ensure_environment_agrees(&self) -> Result<(), Error> {
+        let (options, stack) = (self.options, &self.project.name);
+        let differs = |(name, value): &(&String, &String)| {
+            self.project.inputs.variables.contains_key(*name)
+                && (options.environment.get(*name)).is_some_and(|it| !it.is_empty() && it != *value)
+        };
+        match options.swarm_variables.iter().find(differs) {
+            None => Ok(()),
+            Some((name, _)) => Err(Error::new(format!(
+                "{name} has one value in the swarm, and another in your environment. Nothing was changed:\n  for the swarm's, unset it\n  to store yours, run `starling stack env set {stack} {name}=\"${name}\"`\n  to let each deploy set it, run `starling stack env rm {stack} {name}`"
+            ))),
+        }
+    }
+
     pub(super) fn note_variables_of_secrets(&mut self) {
         let project = &mut self.project;
         for (kind, declared) in [("secrets", &project.secrets), ("configs", &project.configs)] {

@@ -106,6 +106,7 @@ impl<'a> Loader<'a> {
         )?;
         self.read_project(&root)?;
         self.note_variables_of_secrets();
+        self.ensure_environment_agrees()?;
         if self.options.no_consistency {
             return Ok(());
         }

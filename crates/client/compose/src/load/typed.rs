@@ -173,8 +173,13 @@ impl Loader<'_> {
                 let fallbacks = options.fallbacks.iter();
                 let fallbacks = Vec::from_iter(fallbacks.filter(|it| it.env_file == file));
                 let is_missing = is_noted && self.files.read(&file) == Ok(None);
+                let is_of_swarm = key == "env_file"
+                    && !options.swarm_variables.is_empty()
+                    && file == join(&self.project.directory, ".env");
                 let text = match required {
-                    _ if is_missing && (options.is_trial || !fallbacks.is_empty()) => {
+                    _ if is_missing
+                        && (options.is_trial || is_of_swarm || !fallbacks.is_empty()) =>
+                    {
                         Ok(String::new())
                     }
                     Some(false) => text_if_any(self.files, &file).map(Option::unwrap_or_default),
@@ -190,6 +195,19 @@ impl Loader<'_> {
                         .error(&format!("{path}.{key}"), why)
                 })?;
                 reader.read(&file, &text, format == "raw")?;
+                if key == "env_file" {
+                    let own = reader
+                        .names
+                        .iter()
+                        .filter_map(|it| reader.values.get_key_value(it));
+                    inputs.note_replaced(options, &file, own);
+                    for (name, value) in &options.swarm_variables {
+                        if is_of_swarm || reader.names.contains(name) {
+                            reader.names.insert(name.clone());
+                            reader.values.insert(name.clone(), value.clone());
+                        }
+                    }
+                }
                 if !is_noted {
                     continue;
                 }

@@ -25,6 +25,23 @@ pub struct Inputs {
     pub unread_override: Option<String>,
     /// The client's working directory.
     pub working_directory: String,
+    /// The flags that have selected the files.
+    pub flags: Flags,
+    /// In any stack, the names of the variables that the swarm keeps.
+    pub of_swarm: BTreeSet<String>,
+    /// In any stack, those among them that a file gives another value, by its absolute path.
+    pub replaced: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// What the command line says about a project's files.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Flags {
+    /// Whether it names the Compose files.
+    pub names_files: bool,
+    /// The absolute paths of `--env-file`.
+    pub env_files: Vec<String>,
+    /// `--profile`.
+    pub profiles: Vec<String>,
 }
 
 /// How the files use a variable.
@@ -68,6 +85,8 @@ pub struct Missing {
     pub env_file: String,
     /// The file that sets another value instead, relative to the project's directory; empty if none does.
     pub instead: String,
+    /// Whether that is a template, whose value the variable's own file has now.
+    pub is_template: bool,
     /// Whether a running service has its value.
     pub can_be_kept: bool,
     /// Whether `--keep` has supplied that.

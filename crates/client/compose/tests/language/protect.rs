@@ -10,6 +10,7 @@ mod later_files;
 mod later_mounts;
 mod later_settings;
 mod later_sources;
+mod later_swarm;
 mod later_variables;
 mod later_ways;
 mod pre_start;

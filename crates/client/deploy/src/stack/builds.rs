@@ -66,8 +66,12 @@ impl Builds {
         if let Some(taken) = self.taken.get(&spec.name) {
             return taken.id.as_deref();
         }
-        let name = with_tag(spec.labels.get(IMAGE)?)?;
-        self.ids.get(&name).map(String::as_str)
+        self.id_of(spec.labels.get(IMAGE)?)
+    }
+
+    /// The ID of the image that this deploy has built under this name.
+    pub(super) fn id_of(&self, name: &str) -> Option<&str> {
+        self.ids.get(&with_tag(name)?).map(String::as_str)
     }
 
     /// Whether the service's image comes from a build, and not from a registry.

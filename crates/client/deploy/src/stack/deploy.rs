@@ -7,6 +7,7 @@ use compose::stack::{self, DeployPlan, Stack};
 use compose::{Project, Warning};
 
 use super::builds::Builds;
+use super::sources::Sources;
 use super::survey::{self, Deployed, Survey};
 use super::taken::{self, Taken};
 use super::{DeployArgs, about, label, outcome, protect, trial, warnings, write};
@@ -65,7 +66,7 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
     if let Some(message) = &args.message {
         source.get_or_insert_default().message.clone_from(message);
     }
-    let mut builds = 1;
+    let (mut builds, before) = (1, deployed.record.clone());
     let Prepared {
         stack,
         survey,
@@ -100,6 +101,7 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
             .console
             .line_err("The manager of the build is lost: building again.");
         deployed = Deployed::read(session, args).await?;
+        deployed.record.clone_from(&before);
     };
     let revision = write::services(
         session,
@@ -146,6 +148,7 @@ struct Built {
     /// The keys of the services that were built, or would be in a dry run.
     keys: Vec<String>,
     builds: Builds,
+    sources: Sources,
 }
 
 /// Builds the images that the deploy needs. `buildable` has the keys of the services with `build`, and `unbuilt` the
@@ -159,21 +162,28 @@ async fn build(
 ) -> Result<Built> {
     super::backup::ensure_restored_are_used(session, project, stack, &deployed.services).await?;
     let options = args.protect.options(project, stack, &deployed)?;
-    let keys = match (args.build, &args.images_from, options.mode) {
-        (true, ..) => buildable.to_vec(),
+    let is_recorded = options.mode.is_some() && args.images_from.is_none();
+    let sources = Sources::of(
+        project,
+        if is_recorded { buildable } else { &[] },
+        &deployed,
+    );
+    let (keys, kept) = match (args.build, &args.images_from, options.mode) {
+        (true, ..) => (buildable.to_vec(), Vec::new()),
+        (_, Some(_), _) => Default::default(),
+        (_, None, None) => (Vec::new(), unbuilt.to_vec()),
         (_, None, Some(_)) => {
-            protect::unbuilt(session, project, buildable, &deployed.services).await
+            let (mut keys, mut kept) = sources.choose(session, args, unbuilt).await;
+            let others = Vec::from_iter(buildable.iter().filter(|it| !keys.contains(it)).cloned());
+            keys.extend(protect::unbuilt(session, project, &others, &deployed.services).await);
+            kept.retain(|it| {
+                keys.iter()
+                    .all(|key| it.about != format!("services.{key}.build"))
+            });
+            (keys, kept)
         }
-        _ => Vec::new(),
     };
-    let is_built = |it: &&Warning| {
-        keys.iter()
-            .any(|key| it.about == format!("services.{key}.build"))
-    };
-    let unbuilt = unbuilt
-        .iter()
-        .filter(|it| args.images_from.is_none() && !is_built(it));
-    project::warn(session, &Vec::from_iter(unbuilt.cloned()));
+    project::warn(session, &kept);
     let mut ids = compose::Texts::new();
     if !keys.is_empty() && !args.dry_run {
         warnings::flush(session);
@@ -194,6 +204,7 @@ async fn build(
         options,
         keys,
         builds,
+        sources,
     })
 }
 
@@ -225,8 +236,9 @@ async fn try_out(
         options,
         keys,
         builds,
+        sources,
     } = built;
-    let report = protect::apply(
+    let mut report = protect::apply(
         session,
         project,
         &mut stack,
@@ -235,6 +247,9 @@ async fn try_out(
         &builds,
     )
     .await?;
+    if let Some(record) = &mut report.record {
+        sources.record(project, (&keys, &builds), record);
+    }
     let Deployed {
         services, after, ..
     } = deployed;

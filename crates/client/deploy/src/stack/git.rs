@@ -40,7 +40,7 @@ pub(super) fn command(directory: &str) -> Command {
 }
 
 /// With `input`, the exit code 1 means that Git has found nothing.
-fn output(directory: &str, arguments: &[&str], input: &str) -> Result<Vec<u8>, String> {
+pub(super) fn output(directory: &str, arguments: &[&str], input: &str) -> Result<Vec<u8>, String> {
     let failed = |why: &str| {
         let why = Vec::from_iter(why.split_whitespace()).join(" ");
         let why = String::from_iter(why.chars().take(MAX_ERROR_CHARS));

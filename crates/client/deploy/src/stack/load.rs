@@ -18,16 +18,29 @@ pub(super) async fn project(
     session: &Session,
     args: &DeployArgs,
 ) -> Result<(Project, Result<Deployed>)> {
-    let (answer, none) = (Deployed::read(session, args).await, Deployed::default());
+    let (mut answer, none) = (Deployed::read(session, args).await, Deployed::default());
+    if let Ok(deployed) = &mut answer
+        && args.protect.is_on(deployed)
+        && !deployed.services.is_empty()
+    {
+        let found = swarm(session, &args.stack, &deployed.services, "").await?;
+        deployed.record = found.record.unwrap_or_default();
+    }
     let deployed = answer.as_ref().unwrap_or(&none);
     let stored = deployed.options();
     if deployed.services.is_empty() && stored.iter().any(|it| *it != Default::default()) {
         session.console.line_err(format!(
-            "Stack {} has kept its volumes since its removal, and so its options.",
+            "Stack {} has kept its volumes or variables since its removal, and so its options.",
             args.stack
         ));
     }
     let mut project = load(session, args, deployed).await?;
+    for (file, names) in &project.inputs.replaced {
+        let names = notation::text::listed(names, super::env::MAX_LISTED);
+        (session.console).line_err(format!(
+            "The swarm's values replace those in {file}: {names}"
+        ));
+    }
     let kept = stored.unwrap_or_else(|| protect::remembered(&project, &deployed.services));
     let translates = args.protect.traefik_routes.or(kept.traefik_routes);
     if translates == Some(true) && answer.is_ok() {
@@ -40,16 +53,18 @@ pub(super) async fn project(
 
 async fn load(session: &Session, args: &DeployArgs, stored: &Deployed) -> Result<Project> {
     let deployed = &stored.services[..];
+    let mut swarm_variables = args.rehearsal.variables().clone();
+    swarm_variables.extend(stored.variables.clone());
     let options = compose::Options {
+        swarm_variables,
         is_protected: args.protect.is_on(stored),
         ..args.files.options(Some(&args.stack))?
     };
     if !options.is_protected || deployed.is_empty() {
         return project::load(session, &options).map_err(invalid);
     }
-    let record = swarm(session, &args.stack, deployed, "").await?.record;
     let running = protect::Running {
-        record: &record.unwrap_or_default(),
+        record: &stored.record,
         deployed,
         keep: &args.protect.keep,
         accept: &args.protect.accept,

@@ -45,6 +45,8 @@ pub struct Copies {
     pub volumes: BTreeMap<String, String>,
     /// The images, by their names with tags.
     pub images: BTreeMap<String, Declared>,
+    /// The variables of the stack, unless it has them already.
+    pub variables: compose::Texts,
 }
 
 /// What a deploy would create.
@@ -78,6 +80,10 @@ impl Rehearsal {
 
     pub(super) fn images(&self) -> impl Iterator<Item = String> {
         self.copies.images.keys().cloned()
+    }
+
+    pub(super) fn variables(&self) -> &compose::Texts {
+        &self.copies.variables
     }
 
     fn declared(&self, image: &str) -> Option<&Declared> {

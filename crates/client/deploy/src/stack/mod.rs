@@ -6,6 +6,7 @@ mod checkout;
 mod deploy;
 mod disposable;
 mod dry_run;
+pub mod env;
 mod git;
 mod history;
 mod images;
@@ -19,6 +20,7 @@ mod remove;
 mod restore;
 mod secrets_and_configs;
 mod source;
+mod sources;
 mod survey;
 mod switch;
 mod taken;
@@ -84,6 +86,9 @@ pub enum StackCommand {
         #[command(flatten)]
         flags: LogFlags,
     },
+    /// Keep the variables of a stack in the swarm, in place of each checkout's .env
+    #[command(subcommand)]
+    Env(env::EnvCommand),
     /// List the revisions of a stack, and what each has changed
     History(history::HistoryArgs),
     /// Return all services of a stack to an earlier revision
@@ -116,7 +121,7 @@ pub enum StackCommand {
 /// The flags that name a stack's files.
 #[derive(Debug, Clone, Args)]
 pub struct FileFlags {
-    /// Path to a Compose file, or "-" for STDIN (default: compose.yaml in this or a parent directory)
+    /// Path to a Compose file, or "-" for STDIN (default: those that a protected stack remembers, or compose.yaml in this or a parent directory)
     #[arg(short, long, value_name = "FILE", value_delimiter = ',')]
     compose_file: Vec<String>,
     /// Environment files to interpolate from instead of .env; a service's env_file stays
@@ -148,7 +153,8 @@ pub struct DeployArgs {
     /// With --atomic, return the stack if the deploy takes longer than this (1s to 24h, default 10m)
     #[arg(long, value_name = "DURATION", requires = "atomic", value_parser = timeout)]
     timeout: Option<i64>,
-    /// Build the images on the manager first; the nodes need no registry
+    /// Build the images on the manager first; the nodes need no registry. A protected stack builds the committed changes
+    /// of its sources without it
     #[arg(long, conflicts_with = "dry_run")]
     build: bool,
     /// Use exactly the images that this stack's services of the same names run
@@ -239,6 +245,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a StackCommand) -> BoxedFutu
                 services,
                 flags,
             } => list::logs(session, stack, services, flags).await,
+            StackCommand::Env(command) => env::run(session, command).await,
             StackCommand::History(args) => history::show(session, args).await,
             StackCommand::Rollback(args) => switch::rollback(session, args).await,
             StackCommand::Restore(args) => restore::run(session, args).await,

@@ -3,6 +3,7 @@
 use api_types::network::{CreateRequest, Network};
 use api_types::service::Service;
 use api_types::stack::{StackRevision, StackSettings};
+use api_types::stack_record::StackRecord;
 use api_types::user::Caller;
 use compose::stack::{Found, Stack, is_predefined};
 
@@ -36,6 +37,10 @@ pub(super) struct Deployed {
     /// The number of its last revision; `None` if the swarm keeps none.
     pub(super) after: Option<u64>,
     settings: Option<StackSettings>,
+    /// Those of `stack env`.
+    pub(super) variables: compose::Texts,
+    /// That of a protected stack, once its files are loaded.
+    pub(super) record: StackRecord,
 }
 
 impl Deployed {
@@ -51,7 +56,10 @@ impl Deployed {
         if let Some(last) = last.filter(|it| it.atomic) {
             ensure_has_ended(stack, last)?;
         }
+        let names = history.as_ref().map_or(&[][..], |it| &it.variables);
         Ok(Deployed {
+            variables: super::env::values(session, stack, names).await?,
+            record: StackRecord::default(),
             services: services(session, stack, args.dry_run).await?,
             after: history.is_some().then(|| last.map_or(0, |it| it.number)),
             settings: history.and_then(|it| it.settings),

@@ -31,6 +31,8 @@ pub(super) struct Written {
     pub(super) sources: Option<StringMap>,
     /// The files of variables, such as `.env`.
     variables: BTreeSet<String>,
+    /// What `.env` sets, if the project was started with that file.
+    pub(super) values: compose::Texts,
     /// The profiles that the project was started with.
     pub(super) profiles: Vec<String>,
     /// The profiles of each service that has some.
@@ -141,6 +143,19 @@ pub(super) async fn read(old: &Old) -> Written {
         };
         files.0.insert(path, content);
     };
+    let own = notation::path::absolute(directory, ".env");
+    let is_read = loaded
+        .as_ref()
+        .is_ok_and(|it| it.project.env_files == [own.clone()]);
+    let text = compose::Files::text(&files, &own)
+        .ok()
+        .flatten()
+        .filter(|_| is_read);
+    let values = text.and_then(|it| compose::variables_of(&own, &it).ok());
+    // A value that needs the shell's variables, such as `$PWD/data`, cannot be stored.
+    let values = values
+        .filter(|it| it.1.is_empty())
+        .map(|it| deploy::stack::env::storable(it.0).0);
     let found = files.0.into_iter().filter(|it| it.1.is_some());
     let others = found
         .map(|it| it.0)
@@ -148,6 +163,7 @@ pub(super) async fn read(old: &Old) -> Written {
     let services = loaded.iter().flat_map(|it| &it.project.services);
     let optional = services.filter(|it| !it.1.profiles.is_empty());
     Written {
+        values: values.unwrap_or_default(),
         optional: (optional.map(|(name, it)| (name.clone(), it.profiles.clone()))).collect(),
         profiles: (loaded.as_ref()).map_or(Vec::new(), |it| profiles(project, &it.project)),
         sources: loaded.ok().map(|it| project.as_written(&it.project)),
@@ -205,6 +221,11 @@ pub(super) fn name_the_rest(
         (data.iter()).any(|it| matches!(&it.origin, Origin::Path(outer) if is_within(path, outer)))
     };
     let mut paths = written.variables.clone();
+    if !written.values.is_empty() {
+        paths.remove(&notation::path::absolute(directory, ".env"));
+        let text = "its variables go into the swarm, so that no checkout needs it: see `starling stack env`";
+        report.add(Level::Note, ".env", text);
+    }
     for bind in binds.iter().filter(|it| !is_copied(&it.source)) {
         let changed = bind.modified.filter(|it| it.unix_seconds() > bind.since);
         if bind.is_writable && changed.is_some() {

@@ -56,6 +56,8 @@ struct Run<'a> {
     report: Report,
     /// The files that the project was started with.
     started: FileChoice,
+    /// Those of the project's `.env`, which the swarm gets.
+    variables: compose::Texts,
     is_rehearsed: bool,
     /// The names of the project's images that now mean others in their registries.
     moved_tags: BTreeSet<String>,
@@ -126,6 +128,7 @@ pub(crate) async fn run(session: &mut Session, args: &MigrateArgs, old: &Old) ->
         old,
         report: Report::accepting(args.stack.accepted()),
         started: files::started_with(&old.project),
+        variables: compose::Texts::new(),
         is_rehearsed: false,
         moved_tags: BTreeSet::new(),
         copied_as: api_types::StringMap::new(),
@@ -216,6 +219,12 @@ impl<'a> Run<'a> {
         self.copy_images(&images).await?;
         if self.args.check {
             return self.estimate(&steps).await;
+        }
+        // What somebody has set in the swarm wins, as it has in the rehearsal.
+        let stored = deploy::stack::env::read(self.session, name).await?;
+        self.variables.retain(|name, _| !stored.contains_key(name));
+        if !self.variables.is_empty() {
+            deploy::stack::env::store(self.session, name, self.variables.clone()).await?;
         }
         if let Some((_, rehearsed)) = &deploy {
             FirstDeploy::build(self.session, rehearsed).await?;

@@ -120,6 +120,7 @@ impl<'a> Run<'a> {
         let copies = Copies {
             volumes: (data.iter().map(|it| (it.name.clone(), host_of(it)))).collect(),
             images: images.iter().map(Wanted::declared).collect(),
+            variables: self.variables.clone(),
         };
         let rehearsed = match deploy.rehearse(self.session, copies).await {
             Ok(rehearsed) => rehearsed,

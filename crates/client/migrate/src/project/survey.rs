@@ -57,7 +57,16 @@ impl Run<'_> {
         for bind in &mut binds {
             old.examine(bind).await?;
         }
-        let written = files::read(old).await;
+        let mut written = files::read(old).await;
+        if !args
+            .stack
+            .files_or(self.started.clone())
+            .env_files
+            .is_empty()
+        {
+            written.values.clear();
+        }
+        self.variables.clone_from(&written.values);
         self.started.profiles.clone_from(&written.profiles);
         let active = args.stack.files_or(self.started.clone()).profiles;
         files::name_inactive(&written, &active, report);

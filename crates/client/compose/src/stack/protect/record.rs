@@ -5,7 +5,7 @@ use notation::mounts::MAX_RECORD_BYTES;
 
 use super::files::Checkout;
 use super::places::shown_from;
-use super::{Work, git, names, variables};
+use super::{Work, git, names, recall, variables};
 use crate::stack::{Found, Kind, Stack};
 
 /// All but the mounts, which the comparison adds.
@@ -42,6 +42,7 @@ pub(super) fn of(work: &Work<'_>, stack: &Stack, checkout: &dyn Checkout) -> Sta
         uploads: work.uploads.iter().map(|it| it.after.clone()).collect(),
         ..StackRecord::default()
     };
+    recall::note(project, checkout, work.before, &mut record);
     // The services that profiles leave out keep running, and a later deploy may include them again.
     let deployed = work.facts.deployed.iter().map(|it| &it.spec);
     for spec in deployed.filter(|it| stack.disabled.contains(&it.name)) {

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use api_types::service::ServiceSpec;
-use api_types::stack_record::{RecordedVariable, StackRecord};
+use api_types::stack_record::{RecordedVariable, SWARM, StackRecord, TRACKED};
 use notation::mounts::DIRECTORY_LABEL;
 
 use super::files::Checkout;
 use super::git::Origins;
 use super::places::shown_from;
-use super::{Work, mounts, names};
+use super::{Work, mounts, names, templates};
 use crate::stack::{IMAGE, Stack, full_name};
 use crate::{Project, Texts, VariableUse};
 
@@ -111,6 +111,7 @@ pub(super) struct Sources<'a> {
     checkout: &'a dyn Checkout,
     before: &'a [RecordedVariable],
     known: BTreeMap<String, Origins<'a>>,
+    templates: BTreeMap<String, Vec<(String, Texts)>>,
 }
 
 impl<'a> Sources<'a> {
@@ -124,6 +125,7 @@ impl<'a> Sources<'a> {
             checkout,
             before: &before.variables,
             known: BTreeMap::new(),
+            templates: BTreeMap::new(),
         }
     }
 
@@ -138,6 +140,21 @@ impl<'a> Sources<'a> {
             Origins::of(self.checkout, path, earlier.collect())
         });
         (file, origins.get(name))
+    }
+
+    /// The templates of the file at `path` that have the variable, each with its path and its value.
+    pub(super) fn in_templates(&mut self, path: &str, name: &str) -> Vec<(String, String)> {
+        if path.is_empty() || self.get(path, name).1 == TRACKED {
+            return Vec::new();
+        }
+        let all = self.templates.entry(path.into());
+        let all = all.or_insert_with(|| templates::beside(self.checkout, path));
+        let shown = |template| shown_from(&self.project.directory, template);
+        Vec::from_iter(
+            all.iter().filter_map(|(template, values)| {
+                Some((shown(template), values.get(name)?.clone()))
+            }),
+        )
     }
 }
 
@@ -195,18 +212,36 @@ pub(super) fn record(
     let running = BTreeMap::from_iter(running);
     let mut entry = |name: &String, value: &str, source: &String, is_env_file: bool| {
         let env_file = if is_env_file { source } else { "" };
+        let plain = RecordedVariable {
+            name: name.clone(),
+            is_env_file,
+            is_empty: value.is_empty(),
+            ..RecordedVariable::default()
+        };
+        if project.inputs.of_swarm.contains(name) {
+            let file = is_env_file.then(|| shown_from(&project.directory, source));
+            return RecordedVariable {
+                file: file.unwrap_or_default(),
+                origin: SWARM.into(),
+                ..plain
+            };
+        }
         let mut missing = project.inputs.missing.iter();
         let missing = missing.find(|it| it.variable.name == *name && it.env_file == env_file);
         // A variable that is kept, or that a pipeline repeats, stays what it was. The next deploy from a complete checkout
         // then changes nothing.
         let is_repeated = |it: &&RecordedVariable| {
             source.is_empty()
+                && it.origin != SWARM
                 && it.name == *name
                 && !it.is_env_file
                 && running_value(it, &running).is_some_and(|it| it == value)
         };
         let kept = missing.filter(|it| it.is_kept).map(|it| &it.variable);
-        let (file, mut origin) = match kept.or(work.before.variables.iter().find(is_repeated)) {
+        let kept = kept.or(work.before.variables.iter().find(is_repeated));
+        let templates = sources.in_templates(source, name);
+        let differs = !templates.is_empty() && templates.iter().all(|it| it.1 != value);
+        let (file, mut origin) = match kept {
             Some(it) if is_env_file => (shown_from(&project.directory, source), it.origin.clone()),
             Some(it) => (it.file.clone(), it.origin.clone()),
             None => sources.get(source, name),
@@ -216,12 +251,10 @@ pub(super) fn record(
             origin.clear();
         }
         RecordedVariable {
-            name: name.clone(),
             file,
             origin,
-            is_env_file,
-            is_empty: value.is_empty(),
-            ..RecordedVariable::default()
+            differs_from_template: kept.map_or(differs, |it| it.differs_from_template),
+            ..plain
         }
     };
     for name in project.inputs.variables.keys() {

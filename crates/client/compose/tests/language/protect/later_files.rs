@@ -138,6 +138,7 @@ fn a_compose_file_is_missed_while_the_disk_has_it() {
     swarm.disk.git = None;
     swarm.deploy(WEB, &format!("--protect {both}")).unwrap();
     swarm.check_out(&files);
+    swarm.forget_flags();
     has(
         &swarm.deploy(WEB, "").unwrap_err(),
         "deployed with ./prod.yaml",
@@ -151,7 +152,7 @@ fn a_compose_file_is_missed_while_the_disk_has_it() {
     );
     swarm.check_out(&[]);
     swarm.disk.git = None;
-    swarm.deploy(WEB, "").unwrap();
+    swarm.deploy(WEB, "-c=compose.yaml").unwrap();
 }
 
 #[test]

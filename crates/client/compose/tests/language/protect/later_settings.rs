@@ -97,6 +97,7 @@ fn a_port_opens_only_as_its_file_asks() {
     for has_record in [true, false] {
         let mut swarm = Swarm::with(&[&format!("compose.override.yaml{private}")]);
         (swarm.deploy(public, "--protect -c=compose.yaml -c=compose.override.yaml")).unwrap();
+        swarm.forget_flags();
         swarm.facts.swarm.record.take_if(|_| !has_record);
         let refusal = swarm.deploy(public, "").unwrap_err();
         has(&refusal, "`-c compose.yaml -c compose.override.yaml`");
@@ -196,7 +197,7 @@ fn a_second_file_is_not_forgotten() {
         "-c=compose.yaml -c=next.yaml",
         "-c=prod.yaml -c=compose.yaml",
     ];
-    for flags in ["", "-c=compose.yaml"].into_iter().chain(others) {
+    for flags in ["-c=compose.yaml"].into_iter().chain(others) {
         has(
             &swarm.deploy(web, flags).unwrap_err(),
             "`-c compose.yaml -c prod.yaml`",
@@ -211,7 +212,8 @@ fn a_second_file_is_not_forgotten() {
     for (file, is_lost) in [("prod.yaml", false), ("?prod.yaml", true)] {
         let mut swarm = start(file);
         swarm.check_out(&[]);
-        assert_eq!(swarm.deploy(web, "").is_err(), is_lost);
+        has(&swarm.deploy(web, "").unwrap_err(), "with -c");
+        assert_eq!(swarm.deploy(web, "-c=compose.yaml").is_err(), is_lost);
     }
     // Where Git was never used, only a rename is plain.
     let mut swarm = Swarm::with(&[&format!("prod.yaml{more}")]);
@@ -234,6 +236,10 @@ fn the_only_file_is_not_forgotten() {
         let mut swarm = Swarm::with(&[&entry]);
         swarm.deploy(web, &format!("--protect -c={path}")).unwrap();
         swarm.deploy(web, &format!("-c={path}")).unwrap();
+        let record = swarm.facts.swarm.record.clone();
+        swarm.deploy(web, "").unwrap();
+        assert_eq!(swarm.facts.swarm.record, record);
+        swarm.forget_flags();
         swarm.check_out(&Vec::from_iter((file == path).then_some(&*entry)));
         has(&swarm.deploy(web, "").unwrap_err(), &format!("-c {path}"));
         // A commit has moved it.

@@ -163,6 +163,7 @@ fn another_file_sets_a_value_only_in_place_of_a_temporary_one_or_after_a_commit(
         |(before, after, is_lost)| {
             let mut swarm = Swarm::with(&[]);
             with_files(&mut swarm, before, web).unwrap();
+            swarm.forget_flags();
             let outcome = with_files(&mut swarm, after, web);
             (outcome.is_err() != is_lost).then(|| format!("{after}: {outcome:?}"))
         },
@@ -260,6 +261,7 @@ fn a_deploy_says_when_keep_overrides_a_file() {
         (".env=", "--keep=prod.env", false),
     ] {
         let mut swarm = deployed(&[file, "!prod.env=KEY=1"], WEB, "--env-file=prod.env");
+        swarm.forget_flags();
         swarm.deploy(WEB, flags).unwrap();
         let said = &swarm.said;
         assert_eq!(said.contains("it sets KEY, but --keep"), warns, "{said}");

@@ -35,6 +35,7 @@ fn a_weaker_source_does_not_stand_in_for_a_forgotten_one() {
         for named in ["prod.env=KEY=hunter2", "!prod.env=KEY=hunter2"] {
             let mut swarm = Swarm::with(&[weaker, named]);
             swarm.deploy(WEB, "--protect --env-file=prod.env").unwrap();
+            swarm.forget_flags();
             is_kept(&mut swarm, WEB, "./prod.env");
         }
         let mut swarm = Swarm::with(&[weaker]);
@@ -190,6 +191,7 @@ fn a_pipeline_may_use_temporary_files_and_repeat_a_value() {
     .unwrap();
     swarm.check_out(&["?../tmp.2=KEY=2", "?../more.2={}"]);
     (swarm.deploy(WEB, "--env-file=../tmp.2 -c=compose.yaml -c=../more.2")).unwrap();
+    swarm.forget_flags();
     swarm.check_out(&["!.env=KEY=dev"]);
     assert_eq!(swarm.deploy(WEB, "").unwrap_err().lines().count(), 2);
 
@@ -243,6 +245,7 @@ fn a_secret_does_not_get_a_weaker_value() {
     for weaker in [".env=WORD=dev", "!.env=WORD=dev"] {
         let mut swarm = Swarm::with(&[weaker, "!prod.env=WORD=w"]);
         swarm.deploy(web, "--protect --env-file=prod.env").unwrap();
+        swarm.forget_flags();
         has(&swarm.deploy(web, "").unwrap_err(), "`--keep WORD`");
         for name in ["WORD", "prod.env"] {
             swarm.deploy(web, &format!("--keep={name}")).unwrap();

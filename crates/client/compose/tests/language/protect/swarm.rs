@@ -114,9 +114,11 @@ pub(super) struct Swarm {
     secrets: Texts,
     /// The client's variables.
     pub(super) environment: Texts,
-    /// The options that the swarm has kept at `stack rm`.
+    /// Those of `stack env`.
+    pub(super) variables: Texts,
     /// Whether the services that have left the files keep running, as without `--prune`.
     pub(super) keeps_orphans: bool,
+    /// The options that the swarm has kept at `stack rm`.
     removed: Option<notation::stack_options::StackOptions>,
 }
 
@@ -135,6 +137,7 @@ impl Swarm {
             losses: Vec::new(),
             changes: Vec::new(),
             secrets: Texts::new(),
+            variables: Texts::new(),
             keeps_orphans: false,
             removed: None,
             environment: [("HOME".into(), "/ann".into())].into(),
@@ -163,6 +166,13 @@ impl Swarm {
         }
         git.files.insert(absolute("compose.yaml"));
         self.disk.git = Some(git);
+    }
+
+    /// Makes the record like one of 0.7.0, which has no flags.
+    pub(super) fn forget_flags(&mut self) {
+        if let Some(record) = &mut self.facts.swarm.record {
+            (record.names_files, record.env_files) = (false, Vec::new());
+        }
     }
 
     /// Changes a tracked file without a commit.
@@ -253,6 +263,12 @@ impl Swarm {
             name: Some("app".into()),
             is_stack: true,
             is_protected: true,
+            swarm_variables: self.variables.clone(),
+            profiles: flags
+                .split(' ')
+                .filter_map(|it| it.strip_prefix("--profile="))
+                .map(str::to_owned)
+                .collect(),
             env_files: flags
                 .split(' ')
                 .filter_map(|it| it.strip_prefix("--env-file="))
@@ -455,7 +471,7 @@ fn options(flags: &str) -> Options {
             ("--omit", path) => drop(options.omit.insert(path.into())),
             ("--keep", name) => drop(options.keep.insert(name.into())),
             ("--accept", name) => drop(options.accept.insert(name.into())),
-            ("-c" | "--env-file", _) => {}
+            ("-c" | "--env-file" | "--profile", _) => {}
             _ => panic!("there is no flag {flag}"),
         }
     }

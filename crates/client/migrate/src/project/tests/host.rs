@@ -55,6 +55,7 @@ async fn run(
         target: &Target::default(),
         report: Report::accepting(args.stack.accepted()),
         started: FileChoice::default(),
+        variables: Default::default(),
         is_rehearsed: false,
         moved_tags: BTreeSet::new(),
         copied_as: api_types::StringMap::new(),

@@ -99,6 +99,7 @@ impl Case {
             target: &self.target,
             report: Report::default(),
             started: FileChoice::default(),
+            variables: Default::default(),
             is_rehearsed: false,
             moved_tags: BTreeSet::new(),
             copied_as: api_types::StringMap::new(),

@@ -107,7 +107,8 @@ pub(super) fn compare(
     checkout: &dyn Checkout,
 ) {
     let files = Vec::from_iter(settings::of_files(work, after, checkout));
-    let variables = variables::compare(work);
+    let mut variables = variables::compare(work);
+    variables.extend(variables::of_developer(work, after));
     let is_whole = work.refusals.is_empty();
     let data = is_whole.then(|| data::compare(work, stack, after));
     let (mut data, leaves_data) = data.unwrap_or_default();

@@ -2,13 +2,13 @@
 //!
 //! The rule has one exception for commits: what a tracked file has set may change or go with that file. Any other variable
 //! is *missing* if it has no value now, or if another one comes from a place that it did not come from before. Only the
-//! client's environment may always set a new value, since it takes precedence over all files.
+//! client's environment and the swarm may always set a new value, since they take precedence over all files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
 
 use api_types::service::Service;
-use api_types::stack_record::{MODIFIED, RecordedVariable, StackRecord, TRACKED};
+use api_types::stack_record::{MODIFIED, RecordedVariable, SWARM, StackRecord, TRACKED};
 
 use super::settings::keep;
 use super::{Loss, listed};
@@ -18,7 +18,7 @@ use crate::stack::protect::files::Checkout;
 use crate::stack::protect::git::was_deleted;
 use crate::stack::protect::places::{below, shown_from};
 use crate::stack::protect::variables::{Sources, running_value, texts, use_of};
-use crate::stack::protect::{Work, spellings};
+use crate::stack::protect::{Work, recall, spellings};
 use crate::{Error, Fallback, Files, Loaded, Missing, Options, Project, Texts, Warning};
 
 /// A running stack, and the options of its next deploy.
@@ -221,10 +221,24 @@ impl Search<'_> {
             !file.is_empty() && is_gone && is_new && !instead.ends_with("/.env")
         };
         let is_plain = match instead == *file {
+            _ if origin == SWARM => false,
             true => origin.is_empty() || !is_committed,
             false => !is_committed && is_renamed(),
         };
         (!is_plain).then_some(instead)
+    }
+
+    /// The template whose value the variable would get, although it had another.
+    fn template(
+        &mut self,
+        variable: &RecordedVariable,
+        earlier: Option<&String>,
+        place: &Asked<'_>,
+    ) -> Option<String> {
+        let value = place.value.filter(|it| Some(*it) != earlier)?;
+        let templates = self.sources.in_templates(place.source, &variable.name);
+        let same = templates.into_iter().find(|it| it.1 == *value)?;
+        (earlier.is_some() || variable.differs_from_template).then_some(same.0)
     }
 
     /// Each comes with the value that the running services have.
@@ -234,11 +248,20 @@ impl Search<'_> {
         for (variable, earlier) in running.record.variables.iter().zip(values) {
             let (name, file) = (&variable.name, &variable.file);
             let path = join(&project.directory, file);
-            if self.follows_commits(variable, &path) {
+            if project.inputs.of_swarm.contains(name) || self.follows_commits(variable, &path) {
                 continue;
             }
             for place in asked(project, running, variable, &path) {
-                let Some(instead) = self.instead(variable, earlier.as_ref(), &place) else {
+                // Somebody has removed it from the swarm, and no Compose file names it.
+                if variable.origin == SWARM && !place.env_file.is_empty() && place.value.is_none() {
+                    continue;
+                }
+                let other = self.instead(variable, earlier.as_ref(), &place);
+                let template = self
+                    .template(variable, earlier.as_ref(), &place)
+                    .filter(|_| other.is_none());
+                let is_template = template.is_some();
+                let Some(instead) = other.or(template) else {
                     continue;
                 };
                 if self.is_needless(variable, &place, earlier.is_some()) {
@@ -254,6 +277,7 @@ impl Search<'_> {
                     variable: variable.clone(),
                     env_file: place.env_file.into(),
                     instead,
+                    is_template,
                     can_be_kept,
                 };
                 all.push((missing, earlier.clone()));
@@ -263,7 +287,7 @@ impl Search<'_> {
     }
 }
 
-/// Loads the files of a running stack's next deploy, with the variables that `--keep` supplies. `checkout` gets the
+/// Loads the files of a running stack's next deploy, with the flags that it remembers and the variables that `--keep` supplies. `checkout` gets the
 /// project's directory.
 ///
 /// # Errors
@@ -272,8 +296,9 @@ pub fn load<C: Deref<Target: Checkout + Sized>>(
     mut options: Options,
     files: &dyn Files,
     running: &Running<'_>,
-    checkout: impl FnOnce(&str) -> C,
+    checkout: impl Fn(&str) -> C,
 ) -> Result<Loaded, Error> {
+    recall::apply(&mut options, running.record, files, &checkout)?;
     let specs = running.deployed.iter().map(|it| &it.spec);
     let texts = BTreeMap::from_iter(specs.map(|it| (&it.name, texts(it))));
     let variables = &running.record.variables;
@@ -286,6 +311,7 @@ pub fn load<C: Deref<Target: Checkout + Sized>>(
         })
     };
     let stand_ins = variables.iter().zip(&values);
+    let stand_ins = stand_ins.filter(|it| !options.swarm_variables.contains_key(&it.0.name));
     let trial = Options {
         fallbacks: stand_ins
             .filter_map(|(it, value)| fallback(&it.name, value, ""))
@@ -295,6 +321,15 @@ pub fn load<C: Deref<Target: Checkout + Sized>>(
     };
     let trial = crate::load(&trial, files).or_else(|_| crate::load(&options, files))?;
     let checkout = checkout(&trial.project.directory);
+    // The swarm also stands in for an `env_file` that has had the variable, and that this checkout lacks.
+    let of_swarm = variables
+        .iter()
+        .filter(|it| it.is_env_file && it.origin != TRACKED)
+        .filter_map(|it| {
+            let value = options.swarm_variables.get(&it.name).cloned();
+            fallback(&it.name, &value, &join(&trial.project.directory, &it.file))
+        });
+    let of_swarm = Vec::from_iter(of_swarm);
     let (project, checkout) = (&trial.project, &*checkout);
     let sources = Sources::of(project, checkout, running.record);
     let missing = Search {
@@ -309,6 +344,7 @@ pub fn load<C: Deref<Target: Checkout + Sized>>(
     options.fallbacks = Vec::from_iter(
         kept.filter_map(|(it, value)| fallback(&it.variable.name, value, &it.env_file)),
     );
+    options.fallbacks.extend(of_swarm);
     let missing = Vec::from_iter(missing.into_iter().map(|it| it.0));
     let mut loaded = match crate::load(&options, files) {
         Err(_) if missing.iter().any(is_lost) => trial,
@@ -353,11 +389,17 @@ pub(super) fn compare(work: &Work<'_>) -> Vec<Loss> {
     let loss = |all: Vec<&Missing>| {
         let (first, name) = (all[0], group(all[0]));
         let from = match first.variable.file.as_str() {
+            _ if first.variable.origin == SWARM => "the swarm",
             "" => "the environment",
             file => file,
         };
-        let instead = all.iter().map(|it| &it.instead).find(|it| !it.is_empty());
-        let instead = instead.map(|file| format!(" as before ({file} has another value)"));
+        let instead = all
+            .iter()
+            .find(|it| !it.instead.is_empty())
+            .map(|it| match it.is_template {
+                true => format!(" as before (the value is that of {})", it.instead),
+                false => format!(" as before ({} has another value)", it.instead),
+            });
         let names = BTreeSet::from_iter(all.iter().map(|it| &it.variable.name));
         let (are, them) = match names.len() {
             1 => ("is", "it"),
@@ -379,4 +421,33 @@ pub(super) fn compare(work: &Work<'_>) -> Vec<Loss> {
         }
     };
     groups.into_values().map(loss).collect()
+}
+
+/// Once the swarm keeps a stack's variables, a `.env` that Git does not track is a developer's, and must add none unasked.
+pub(super) fn of_developer(work: &Work<'_>, after: &StackRecord) -> Option<Loss> {
+    const FILE: &str = "./.env";
+    let is_new = |it: &&RecordedVariable| {
+        it.file == FILE
+            && ![SWARM, TRACKED].contains(&&*it.origin)
+            && work.before.variables.iter().all(|old| old.name != it.name)
+    };
+    let names = BTreeSet::from_iter(after.variables.iter().filter(is_new).map(|it| &it.name));
+    let first = names
+        .first()
+        .filter(|_| !work.project.inputs.of_swarm.is_empty())?;
+    let stack = &work.project.name;
+    Some(Loss {
+        remedies: vec![
+            "remove that from the file".into(),
+            format!(
+                "store the stack's own value, as with `starling stack env set {stack} {first}`"
+            ),
+        ],
+        what: format!(
+            "the swarm keeps the variables of this stack, but {FILE} would add {}",
+            listed(names)
+        ),
+        names: vec![FILE.into()],
+        ..Loss::default()
+    })
 }
