@@ -27,9 +27,14 @@ fn a_stack_keeps_its_rows_when_its_changes_cross() -> Result<()> {
         shop.deploy()?;
         shop.write(2)?;
         primary.crash()?;
-        reads(&[1, 2])?;
+        eventually("the others fail over", DEADLINE, || {
+            ensure!(shop.host("current")?.name() != primary.name());
+            Ok(())
+        })?;
+        // If the new volume had no standby yet, its service waits for that, and the volume then follows.
         primary.start()?;
-        shop.cluster.wait_all_ready().map(drop)
+        shop.cluster.wait_all_ready()?;
+        reads(&[1, 2])
     })?;
     story.step("a renamed service writes only after the old one", || {
         shop.sh("sed -i 's/^  db:/  store:/' ../compose.yaml")?;
