@@ -80,6 +80,11 @@ fn a_colleague_releases_with_the_stacks_flags_and_variables() -> Result<()> {
             &format!("{COMMIT}; starling --context shop {DEPLOY}"),
             "may not build",
         )?;
+        says(
+            &format!("{deploy} --resolve-image changed"),
+            "not built without",
+        )?;
+        serves("first live rotated")?;
         says(&deploy, "Updating service shop_web")?;
         serves("second live rotated")?;
         let again = reader.sh(&format!("cd clone; {deploy}"))?;
