@@ -158,6 +158,7 @@ pub(crate) fn revision(
         })
         .filter(|it| *it != json::StackSource::default()),
         atomic: revision.timeout.is_some(),
+        may_return: revision.may_return,
         deadline: revision.deadline().map(timestamp),
         failure: revision.failure.as_ref().map(|it| json::StackFailure {
             service: it.service.clone(),
@@ -167,6 +168,7 @@ pub(crate) fn revision(
                 .map(ToString::to_string)
                 .unwrap_or_default(),
             message: it.message.clone(),
+            obstacle: it.obstacle.clone(),
         }),
         volumes: with_diff.then(|| written_volumes(revision)),
         services,
@@ -178,7 +180,12 @@ fn runs(stack: &Stack, service: &Service) -> Option<u64> {
     let (spec, _) = service.stable()?;
     let found = stack.revisions.iter().rfind(|revision| {
         let member = revision.service(&spec.name);
-        member.is_some_and(|it| !it.spec.replaces_tasks_of(spec))
+        member.is_some_and(|it| {
+            // A forced update restarts the same tasks.
+            let mut then = ServiceSpec::clone(&it.spec);
+            Arc::make_mut(&mut then.task).force_update = spec.task.force_update;
+            !then.replaces_tasks_of(spec)
+        })
     });
     found.map(|it| it.number)
 }

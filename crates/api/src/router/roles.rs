@@ -53,7 +53,7 @@ fn here(route: &str) -> &'static [UserRole] {
         | "stack.inspect_restore"
         | "swarm.problems"
         | "swarm.relocations" => &[Viewer, Deployer],
-        "stack.variables" | "stack.set_variables" => &[Deployer],
+        "stack.variables" | "stack.set_variables" | "swarm.refusals" => &[Deployer],
         "stack.deploy" | "stack.rollback" | "stack.promote" | "stack.forget" => &[Deployer],
 
         // Clients use `registry.inspect` to pin an image to its digest.
@@ -168,6 +168,7 @@ mod tests {
         -v- GET /swarm/backup/states
         -v- GET /swarm/doctor
         -vd GET /swarm/problems
+        --d GET /swarm/refusals
         -v- GET /swarm/what-if
         -v- GET /swarm/usage
         -vd GET /swarm/relocations

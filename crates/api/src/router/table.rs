@@ -15,7 +15,7 @@ use crate::routes::{
     network_endpoints, networks, node_engine, nodes, secrets_and_configs, service_actions,
     service_update, services, swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
-use crate::routes::{hosts, notify, one_off, port_forward, reboots, what_if};
+use crate::routes::{hosts, notify, one_off, port_forward, reboots, refusals, what_if};
 use crate::routes::{
     stack_copy, stack_deploy, stack_list, stack_protection, stack_restore, stack_variables, stacks,
 };
@@ -215,6 +215,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/swarm/restore"             "swarm.restore_status"  Read  Swarm Client |call| backup::restore_status(call).await;
     GET    "/swarm/doctor"        "swarm.doctor"       Read  Swarm Client |call| doctor::examine(call).await;
     GET    "/swarm/problems"      "swarm.problems"     Read  Swarm Client |call| problems::list(call).await;
+    GET    "/swarm/refusals"      "swarm.refusals"     Read  Swarm Client |call| refusals::list(call).await;
     GET    "/swarm/what-if"       "swarm.what_if"      Read  Swarm Client |call| what_if::answer(call).await;
     GET    "/swarm/usage"         "swarm.usage"        Read  Swarm Client |call| hosts::usage(call).await;
     GET    "/swarm/relocations"   "swarm.relocations"  Read  Swarm Client |call| hosts::relocations(call).await;

@@ -34,6 +34,7 @@ pub(crate) async fn examine(call: Call) -> Result<Response<Body>, ApiError> {
     }
     let mut diagnosis = convert(diagnosis);
     diagnosis.findings.extend(unlisted);
+    diagnosis.noticed = problems::noticed(&list.problems);
     merge(&mut diagnosis, list.problems);
     Ok(json(&diagnosis))
 }

@@ -42,6 +42,7 @@ pub(crate) async fn create(call: Call, container: &str) -> Result<Response<Body>
 }
 
 /// Route `exec.start`: A second request reconnects to the exec, and returns the last 64 KiB of undelivered output.
+/// - Query `hangup` (`bool`): The process gets SIGHUP when this connection ends.
 /// - Response 200 (`*/*`): The output, as in Docker.
 pub(crate) async fn start(mut call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let engine = call.engine()?;
@@ -53,14 +54,17 @@ pub(crate) async fn start(mut call: Call, id: &str) -> Result<Response<Body>, Ap
         engine.start_exec(id, true, size).await?;
         return Ok(body::empty(StatusCode::OK));
     }
-    let hijack = hijack?;
-    let relay = match engine.start_exec(id, false, size).await {
+    let (hijack, hangs_up) = (hijack?, call.query.boolean("hangup")?);
+    let mut relay = match engine.start_exec(id, false, size).await {
         // Clients print the stream's content and then request the exit code.
         Err(StreamError::Started(text) | StreamError::NotExecuted(text)) => {
             Relay::with_message(&text)
         }
         other => other?,
     };
+    if hangs_up {
+        engine.hang_up_with(id, &mut relay);
+    }
     Ok(hijack.answer(relay, request.tty))
 }
 

@@ -38,6 +38,7 @@ pub(crate) mod port_forward;
 pub(crate) mod problems;
 pub(crate) mod providers;
 pub(crate) mod reboots;
+pub(crate) mod refusals;
 pub(crate) mod reinstate;
 pub(crate) mod routing;
 pub(crate) mod secrets_and_configs;

@@ -165,6 +165,7 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
         remove: request.remove,
         services: written.map(|it| it.new.clone()).collect(),
         timeout,
+        may_return: request.may_return,
     };
     let write = stacks::write(name, request.after, StackAction::Deploy(plan));
     if params.is_dry_run {

@@ -37,6 +37,7 @@ fn shown(stack: &str, restore: &StackRestore) -> Response<Body> {
     json(&sent::StackRestore {
         stack: stack.into(),
         number: restore.number,
+        user: restore.user.clone(),
         at: restore.at.map(timestamp),
         phase: restore.phase.name().into(),
         since: timestamp(restore.since),

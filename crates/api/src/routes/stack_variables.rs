@@ -26,6 +26,7 @@ pub(crate) async fn read(call: Call, name: &str) -> Result<Response<Body>, ApiEr
 }
 
 /// Route `stack.set_variables`: Sets and removes variables of a stack, all or none. Its next deploy applies them.
+/// - Query `dryRun` (`bool`): Only checks the request.
 /// - Body (`stack::StackVariablesUpdate`)
 /// - Response 204
 pub(crate) async fn update(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
@@ -40,6 +41,9 @@ pub(crate) async fn update(mut call: Call, name: &str) -> Result<Response<Body>,
     };
     let after = stacks::find(&call.api, name).await?.0.number();
     let write = stacks::write(name, after, StackAction::Variables(edit));
-    call.api.write(write).await?;
+    match call.query.boolean("dryRun")? {
+        true => drop(super::services::planned(&call.api, write).await?),
+        false => drop(call.api.write(write).await?),
+    }
     Ok(body::empty(StatusCode::NO_CONTENT))
 }

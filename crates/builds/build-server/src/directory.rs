@@ -32,6 +32,7 @@ impl ClientDirectory for Directory {
 
     async fn open(&self, selection: &Selection) -> io::Result<Box<dyn Transfer>> {
         let selection = transfer::Selection {
+            withheld: Default::default(),
             name: self.name.clone(),
             include: Vec::new(),
             exclude: selection.exclude.clone(),

@@ -33,6 +33,7 @@ use hyper::body::{Frame as BodyFrame, Incoming};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use notation::reason::Field;
+use notation::reason::released::without_rpc_prefix;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use slow::SlowNotifier;
@@ -386,7 +387,7 @@ impl Client {
                     if let Some(field) = body.known_field() {
                         body.message = (self.reword)(field, body.message);
                     }
-                    let (status, message) = (status.as_u16(), body.message);
+                    let (status, message) = (status.as_u16(), without_rpc_prefix(&body.message));
                     return Err(self.explain(Error::Api {
                         status,
                         code,
@@ -571,7 +572,7 @@ async fn refusal(response: Response<Body>) -> Error {
     Error::Api {
         status,
         code: body.known_code(status),
-        message: body.message,
+        message: without_rpc_prefix(&body.message),
     }
 }
 

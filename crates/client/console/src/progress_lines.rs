@@ -1,15 +1,11 @@
-//! Progress lines that are redrawn in place on a terminal. Without a terminal, a line is printed again when it changes.
+//! Progress lines that are redrawn in place on a terminal. Without a terminal, each text of a line is printed once.
 
 use crate::Console;
 use client::Result;
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
 
 /// Longer lines would wrap on a narrow terminal and break the redraw.
 const MAX_WIDTH: usize = 79;
-
-/// How long a repeated line (a crash loop, a countdown) is suppressed. This keeps logs short but still shows activity.
-const REPEAT_AFTER: Duration = Duration::from_secs(30);
 
 /// A set of progress lines, each prefixed with an ID.
 #[derive(Debug, Default)]
@@ -17,8 +13,8 @@ pub struct ProgressLines {
     lines: Vec<(String, String)>,
     /// The number of lines drawn above the cursor.
     drawn: usize,
-    /// When each line, with its durations removed, was last printed. Only used without a terminal.
-    printed: BTreeMap<(String, String), Instant>,
+    /// The lines that were printed, without their measures. Only used without a terminal.
+    printed: BTreeSet<(String, String)>,
 }
 
 impl ProgressLines {
@@ -33,27 +29,20 @@ impl ProgressLines {
             return self.draw(console);
         }
         // Blank lines are only placeholders on a terminal.
-        if text.trim().is_empty() || self.was_printed(id, text) {
+        if text.trim().is_empty() || !self.printed.insert((id.to_owned(), without_measures(text))) {
             Ok(())
         } else {
             console.line(joined(id, text))
         }
     }
 
-    /// Returns whether the same line was printed recently. If not, records it as printed now.
-    fn was_printed(&mut self, id: &str, text: &str) -> bool {
-        let now = Instant::now();
-        let last = self.printed.entry((id.to_owned(), without_times(text)));
-        let mut is_new = false;
-        let last = last.or_insert_with(|| {
-            is_new = true;
-            now
-        });
-        if !is_new && now - *last < REPEAT_AFTER {
-            return true;
+    /// Erases the lines from a terminal.
+    pub fn clear(&mut self, console: &mut Console) -> Result<()> {
+        self.lines.clear();
+        match std::mem::take(&mut self.drawn) {
+            0 => Ok(()),
+            drawn => console.write(format!("\x1b[{drawn}A\r\x1b[J").as_bytes()),
         }
-        *last = now;
-        false
     }
 
     fn draw(&mut self, console: &mut Console) -> Result<()> {
@@ -71,8 +60,8 @@ impl ProgressLines {
     }
 }
 
-/// Removes durations such as `5s`, `1m30s` and `5 seconds` from the text.
-fn without_times(text: &str) -> String {
+/// Removes durations, sizes and shares, such as `1m30s`, `5 seconds`, `1.5MB` and `20%`, from the text.
+fn without_measures(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
     let is_time = |index: usize| {
         let word = words[index].trim_matches(['(', ')', ',', ';', ':', '.']);
@@ -84,7 +73,7 @@ fn without_times(text: &str) -> String {
         let counts_seconds = words
             .get(index + 1)
             .is_some_and(|next| next.starts_with("second"));
-        is_number && (is_duration || counts_seconds)
+        is_number && (is_duration || counts_seconds || word.ends_with(['B', '%']))
     };
     let kept = (0..words.len()).filter(|index| !is_time(*index));
     kept.map(|index| words[index]).collect::<Vec<_>>().join(" ")
@@ -158,13 +147,8 @@ mod tests {
             }
         }
         assert_eq!(out.text(), "1/1: starting\n1/1: exit (3), restart in 2s\n");
-        for printed in progress_lines.printed.values_mut() {
-            *printed = printed.checked_sub(REPEAT_AFTER).unwrap();
-        }
-        progress_lines.set(&mut console, "1/1", "starting").unwrap();
-        assert!(out.text().ends_with("2s\n1/1: starting\n"));
         assert_eq!(
-            without_times("Waiting 5 seconds (1m30s) 1 of 3"),
+            without_measures("Waiting 5 seconds (1m30s) 1 of 3 1.5MB 20%"),
             "Waiting seconds 1 of 3"
         );
     }

@@ -37,7 +37,7 @@ go_json! {
         /// The name of the host that had the volume.
         from: String = "From",
         to: String = "To",
-        /// `request`, `reboot`, `undo`, `full-disk`, `shutdown`, `daemon-away`, `silent` or `broken`.
+        /// `request`, `drain`, `stack`, `reboot`, `undo`, `full-disk`, `shutdown`, `daemon-away`, `silent` or `broken`.
         cause: String = "Cause",
         /// The cause in words.
         reason: String = "Reason",

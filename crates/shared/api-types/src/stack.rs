@@ -146,13 +146,15 @@ go_json! {
         created_at: Timestamp = "CreatedAt",
         /// Empty for the causes `found` and `return`.
         user: String = "User" omitempty,
-        /// `deploy`, `rollback`, `return` (after a failed atomic deploy) or `found` (changed in another way).
+        /// `deploy`, `rollback`, `return` (after a failed deploy) or `found` (changed in another way).
         cause: String = "Cause",
         /// The revision to which a rollback or a return went back; 0 is a stack without services.
         restores: u64 = "Restores" omitempty,
         /// `running`, `awaiting promotion`, `succeeded`, `failed`, `returned`, `superseded` or `unpromoted`.
         outcome: String = "Outcome",
         atomic: bool = "Atomic" omitempty,
+        /// Whether it is another deploy that returns after a failure, unless old code could then meet new data.
+        may_return: bool = "MayReturn" omitempty,
         /// When the leader returns this atomic deploy, if it is still running.
         deadline: Option<Timestamp> = "Deadline" omitempty,
         failure: Option<StackFailure> = "Failure" omitempty,
@@ -180,6 +182,8 @@ go_json! {
         service: String = "Service",
         task_id: String = "TaskID" omitempty,
         message: String = "Message",
+        /// Why the deploy was not returned, although it had `MayReturn`.
+        obstacle: String = "Obstacle" omitempty,
     }
 
     /// A service in a revision, or in a rollback.
@@ -212,6 +216,9 @@ go_json! {
         orphans: Vec<String> = "Orphans" omitempty,
         /// Whether the leader returns the stack if a service fails, or after the timeout.
         atomic: bool = "Atomic" omitempty,
+        /// Without `Atomic`: whether it returns the stack if a service fails before a migration or a changed task with data has
+        /// started. A first deploy and a hold ignore it.
+        may_return: bool = "MayReturn" omitempty,
         /// With `Atomic`, in nanoseconds, from 1 second to 24 hours; 0 is 10 minutes.
         timeout: i64 = "Timeout" omitempty,
         source: Option<StackSource> = "Source" omitempty,

@@ -32,6 +32,8 @@ go_json! {
         builds: BTreeMap<String, RecordedBuild> = "Builds" omitempty,
         /// The digests of the sources that were rolled back.
         rejected_builds: Vec<String> = "RejectedBuilds" omitempty,
+        /// Digests of the rows and sentences of advice that applied. A later deploy prints only others.
+        advice: Vec<String> = "Advice" omitempty,
         /// The variables that were set, and had an effect.
         variables: Vec<RecordedVariable> = "Variables" omitempty,
         uploads: Vec<RecordedUpload> = "Uploads" omitempty,
@@ -47,6 +49,10 @@ go_json! {
         sources: String = "Sources" omitempty,
         /// The ID of the image.
         image: String = "Image" omitempty,
+        /// Whether its sources were outside of Git.
+        is_unversioned: bool = "Unversioned" omitempty,
+        /// A digest of each file or directory that it took although Git ignores it.
+        ignored: BTreeMap<String, String> = "Ignored" omitempty,
     }
 
     /// A file of the checkout.

@@ -18,6 +18,8 @@ go_json! {
         stack: String = "Stack" omitempty,
         /// From 1. An undo is a restore of its own.
         number: u64 = "Number",
+        /// Who began it.
+        user: String = "User" omitempty,
         /// The time to which it goes back; absent in an undo.
         at: Option<Timestamp> = "At" omitempty,
         /// `copying`, `stopping`, `switching`, `succeeded` or `failed`.

@@ -493,6 +493,8 @@ go_json! {
 
     /// The problems found between hosts; the response to `GET /swarm/doctor`.
     pub struct Diagnosis {
+        /// What visitors notice, as far as the swarm can tell.
+        noticed: Vec<String> = "Noticed" omitempty,
         /// Names of the hosts that took part.
         hosts: Vec<String> = "Hosts",
         /// Descriptions of the checks that ran.
@@ -521,6 +523,15 @@ go_json! {
         remedy: String = "Remedy",
         /// The `ID` of the same problem in `GET /swarm/problems`, if that has it.
         id: String = "ID" omitempty,
+    }
+
+    /// What a user may not do with a service that it sees; an entry of the response to `GET /swarm/refusals`.
+    pub struct ServiceRefusals {
+        service: String = "Service",
+        /// Why updates and rollbacks are refused; empty if they are not.
+        change: String = "Change" omitempty,
+        /// Why an exec in a task of its present spec is.
+        exec: String = "Exec" omitempty,
     }
 
     /// What needs a person; the response to `GET /swarm/problems`.

@@ -137,6 +137,10 @@ features! {
     EarlierRestores:  "the undo of a restore before the last", V0_8, Managers;
     ChosenCopies:     "the switch of one volume by the swarm", V0_8, Managers;
     StackSettings:    "the settings and variables of a stack", V0_8, Managers;
+    Returns:          "the return of a deploy that is not atomic", V0_8, Managers;
+    RestoreUsers:     "the user of a restore",                V0_8, Managers;
+    MoveCauses:       "a drain or a stack as the cause of a move", V0_8, Managers;
+    LogCopies:        "copies of logs on standbys",           V0_8, Managers;
     HostRoutes:       "the routes that hosts report",         V0_8, Managers;
 }
 

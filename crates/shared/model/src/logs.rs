@@ -31,7 +31,7 @@ pub struct LogSelector {
     pub tasks: Vec<TaskId>,
 }
 
-/// The log that a node keeps of a task whose container it has removed.
+/// The log that a node keeps of a task whose container it has removed, or its copy of the log of another node's task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptLog {
     /// The task.
@@ -40,8 +40,10 @@ pub struct KeptLog {
     pub service: ServiceId,
     /// Its replica; 0 in a global service.
     pub slot: u64,
-    /// When the container was removed (node's clock).
+    /// When the container was removed, or about when the copy last grew (node's clock).
     pub removed_at: Timestamp,
+    /// In a copy, the task's node.
+    pub origin: Option<NodeId>,
 }
 
 impl KeptLog {
@@ -51,7 +53,8 @@ impl KeptLog {
     /// Whether its IDs are safe in a file's name and in the details of a line.
     pub fn is_valid(&self) -> bool {
         [self.task.as_str(), self.service.as_str()]
-            .iter()
+            .into_iter()
+            .chain(self.origin.as_ref().map(NodeId::as_str))
             .all(|id| {
                 (1..=crate::id::ID_LEN).contains(&id.len())
                     && id.bytes().all(|byte| byte.is_ascii_alphanumeric())

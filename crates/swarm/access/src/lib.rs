@@ -136,6 +136,14 @@ pub fn admit_exec(actor: &Actor, task: &Task, found: &Found) -> Result<(), Contr
     check().map_err(|why| denied(actor, &format!("task {}: {why}", task.name())))
 }
 
+/// Why a deployer may not change a service, and why it may not run commands in its tasks. `found` is as for [`admit_exec`].
+pub fn refusals(grant: &Grant, service: &Service, found: &Found) -> [Option<String>; 2] {
+    let spec = &service.spec;
+    let enters = own_stack(grant, &spec.labels)
+        .and_then(|stack| may_enter(found, grant, stack, &spec.name, &spec.task));
+    [service::existing(found, grant, service).err(), enters.err()]
+}
+
 /// The rule for an exec, a forwarded port and a one-off task, which all give access to what a template has.
 fn may_enter(
     objects: &impl references::Objects,

@@ -4,13 +4,14 @@ use crate::{Verdict, only_if, require};
 use model::actor::Grant;
 use model::control::Found;
 use model::stack::{self, SHARED_LABEL};
-use model::{Labels, SecretOrConfigId, TaskSpec};
+use model::{Labels, SecretOrConfigId, ServiceSpec, TaskSpec};
 use store::Store;
 
-/// Finds the labels of the objects that a task refers to.
+/// Finds the objects that a spec refers to.
 pub(crate) trait Objects {
     fn secret_or_config_labels(&self, id: &SecretOrConfigId) -> Option<&Labels>;
     fn network_labels(&self, target: &str) -> Option<&Labels>;
+    fn service_spec(&self, name: &str) -> Option<&ServiceSpec>;
 }
 
 impl Objects for Store {
@@ -20,6 +21,10 @@ impl Objects for Store {
 
     fn network_labels(&self, target: &str) -> Option<&Labels> {
         Some(&self.find_network(target).ok()?.spec.labels)
+    }
+
+    fn service_spec(&self, name: &str) -> Option<&ServiceSpec> {
+        Some(&self.service_by_name(name)?.spec)
     }
 }
 
@@ -32,6 +37,11 @@ impl Objects for Found {
     fn network_labels(&self, target: &str) -> Option<&Labels> {
         let found = self.networks.iter().find(|it| it.id.as_str() == target);
         found.map(|it| &it.spec.labels)
+    }
+
+    fn service_spec(&self, name: &str) -> Option<&ServiceSpec> {
+        let found = self.services.iter().find(|it| it.spec.name == name);
+        found.map(|it| &*it.spec)
     }
 }
 

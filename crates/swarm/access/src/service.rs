@@ -132,7 +132,11 @@ pub(crate) fn earlier<'a>(
 }
 
 /// Checks a service that is to be changed. A failed update returns to its spec, so that must be allowed too.
-pub(crate) fn existing(view: &Store, grant: &Grant, service: &Service) -> Verdict {
+pub(crate) fn existing(
+    view: &impl references::Objects,
+    grant: &Grant,
+    service: &Service,
+) -> Verdict {
     owned(grant, "service", &service.spec.labels)?;
     for spec in service.specs_in_use() {
         check(view, grant, spec).map_err(|why| {
@@ -146,7 +150,11 @@ pub(crate) fn existing(view: &Store, grant: &Grant, service: &Service) -> Verdic
 }
 
 /// Checks a spec apart from its routes, and returns its stack.
-fn check<'a>(view: &Store, grant: &Grant, spec: &'a ServiceSpec) -> Verdict<&'a str> {
+fn check<'a>(
+    view: &impl references::Objects,
+    grant: &Grant,
+    spec: &'a ServiceSpec,
+) -> Verdict<&'a str> {
     let ServiceSpec {
         name,
         labels,
@@ -168,8 +176,8 @@ fn check<'a>(view: &Store, grant: &Grant, spec: &'a ServiceSpec) -> Verdict<&'a 
         distinct.try_for_each(|one| port(grant, one))?;
     }
     for name in depends_on.iter().map(|on| &on.service) {
-        let is_own = match view.service_by_name(name) {
-            Some(other) => grant.owns(&other.spec.labels),
+        let is_own = match view.service_spec(name) {
+            Some(other) => grant.owns(&other.labels),
             None => {
                 grant.stacks.iter().any(|own| names::is_under(own, name))
                     || name

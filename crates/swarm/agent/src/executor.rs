@@ -139,6 +139,8 @@ pub trait Executor: Send + Sync + 'static {
     fn kept_logs(&self) -> Option<watch::Receiver<Vec<KeptLog>>> {
         None
     }
+    /// Adds lines to the copy of another node's log, which is a kept log from then on.
+    async fn extend_copy(&self, _log: KeptLog, _lines: Vec<LogFrame>) {}
     /// Deletes the kept logs of these services, which have been removed.
     async fn forget_logs(&self, _services: Vec<ServiceId>) {}
 }

@@ -284,6 +284,10 @@ impl Link {
                 asked.logs.stop(stop.subscription);
                 return None;
             }
+            ToAgent::CopyLogsStart(_) => {
+                asked.logs.copy();
+                return None;
+            }
             ToAgent::Examine(examine) => {
                 asked.examining.start(examine);
                 return None;

@@ -1,5 +1,6 @@
 //! Sends task output to the leader for its log subscriptions.
 
+mod copies;
 pub(crate) mod kept;
 mod ordered;
 
@@ -30,6 +31,13 @@ pub(crate) struct Subscriptions {
     uplink: Uplink,
     executor: Arc<dyn Executor>,
     running: BTreeMap<u64, Subscription>,
+    copying: Option<JoinHandle<()>>,
+}
+
+impl Drop for Subscriptions {
+    fn drop(&mut self) {
+        self.copying.iter().for_each(JoinHandle::abort);
+    }
 }
 
 struct Subscription {
@@ -49,7 +57,15 @@ impl Subscriptions {
             uplink,
             executor,
             running: BTreeMap::new(),
+            copying: None,
         }
+    }
+
+    /// Begins to copy the logs that the leader has chosen for this node.
+    pub(crate) fn copy(&mut self) {
+        self.copying.iter().for_each(JoinHandle::abort);
+        let work = copies::fetch(self.uplink.clone(), Arc::clone(&self.executor));
+        self.copying = Some(isolation::plain::spawn(work));
     }
 
     /// Starts a subscription, or adds tasks to one that is following.

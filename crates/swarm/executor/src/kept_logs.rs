@@ -1,5 +1,5 @@
 //! The logs of removed tasks. Each is one file, `kept-logs/TIME.SERVICE.SLOT.TASK`, which is complete once it has that
-//! name. There is no other record of them.
+//! name. The copy of another node's log has `.NODE` after that, and grows. There is no other record of them.
 
 mod limits;
 
@@ -21,6 +21,9 @@ use tokio::sync::watch;
 /// The interval at which ages are checked, and the leader is asked which services still exist. It is short beside an
 /// age of days.
 const PERIOD: Duration = Duration::from_secs(600);
+
+/// How far the time in the name of a copy may lag behind its last lines. Each new name sends the list to the leader.
+const RENAME_AFTER: Duration = Duration::from_secs(3600);
 
 /// The kept logs of this host. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -46,18 +49,22 @@ fn now() -> Timestamp {
 
 fn file_name(log: &KeptLog) -> String {
     let (time, slot) = (log.removed_at.0, log.slot);
-    format!("{time}.{}.{slot}.{}", log.service, log.task)
+    let origin = String::from_iter(log.origin.iter().map(|it| format!(".{it}")));
+    format!("{time}.{}.{slot}.{}{origin}", log.service, log.task)
 }
 
 fn parse(name: &str) -> Option<KeptLog> {
-    let [time, service, slot, task] = name.split('.').collect::<Vec<_>>()[..] else {
-        return None;
+    let (time, service, slot, task, origin) = match name.split('.').collect::<Vec<_>>()[..] {
+        [time, service, slot, task] => (time, service, slot, task, None),
+        [time, service, slot, task, node] => (time, service, slot, task, Some(node.into())),
+        _ => return None,
     };
     let log = KeptLog {
         task: task.into(),
         service: service.into(),
         slot: slot.parse().ok()?,
         removed_at: Timestamp(time.parse().ok()?),
+        origin,
     };
     log.is_valid().then_some(log)
 }
@@ -68,10 +75,10 @@ fn load(directory: &Path) -> io::Result<Vec<(KeptLog, u64)>> {
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if let Some(log) = parse(&name) {
-            files.push((log, entry.metadata()?.len()));
-        } else if name.strip_suffix(".new").and_then(parse).is_some() {
+        if name.strip_suffix(".new").and_then(parse).is_some() {
             delete(&entry.path());
+        } else if let Some(log) = parse(&name) {
+            files.push((log, entry.metadata()?.len()));
         }
     }
     Ok(files)
@@ -165,6 +172,7 @@ impl KeptLogs {
             service: label(SERVICE_ID_LABEL).into(),
             slot: slot.and_then(|it| it.parse().ok()).unwrap_or(0),
             removed_at: now(),
+            origin: None,
         };
         if !log.is_valid() {
             return;
@@ -181,6 +189,44 @@ impl KeptLogs {
                 Ok(size) => state.files.push((log, size)),
                 Err(error) => {
                     tracing::warn!(task = %log.task, %error, "cannot keep the task's log")
+                }
+            }
+        };
+        self.change(work).await;
+    }
+
+    /// Adds lines to the copy of another node's log.
+    pub async fn extend_copy(&self, log: KeptLog, lines: Vec<LogLine>) {
+        if !log.is_valid() || log.origin.is_none() {
+            return;
+        }
+        let work = move |this: &KeptLogs, state: &mut State| {
+            let limit = state.limits.unwrap_or_default().task_bytes();
+            if limit == 0 {
+                return;
+            }
+            let (files, removed_at) = (&mut state.files, now());
+            let new = KeptLog { removed_at, ..log };
+            let at = files.iter().position(|it| it.0.task == new.task);
+            let at = at.unwrap_or_else(|| {
+                files.push((new.clone(), 0));
+                files.len() - 1
+            });
+            let (log, size) = &mut files[at];
+            if log.origin.is_none() {
+                return;
+            }
+            if removed_at.since(log.removed_at) > RENAME_AFTER
+                && std::fs::hard_link(this.path(log), this.path(&new)).is_ok()
+            {
+                // Readers take the name from the list.
+                this.list.send_modify(|list| list.insert(0, new.clone()));
+                delete(&this.path(&std::mem::replace(log, new)));
+            }
+            match Engine::extend_saved_log(&this.path(log), &lines, limit) {
+                Ok(written) => *size = written,
+                Err(error) => {
+                    tracing::warn!(task = %log.task, %error, "cannot copy the task's log")
                 }
             }
         };

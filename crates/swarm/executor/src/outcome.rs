@@ -8,8 +8,8 @@ use model::Timestamp;
 use model::task::{ContainerDetails, ContainerStatus};
 use tokio::sync::watch;
 
-/// Docker's error for a container that exited after its health check failed.
-const UNHEALTHY: &str = "dockerexec: unhealthy container";
+/// The error of a container that exited after its health check failed.
+const UNHEALTHY: &str = "unhealthy container";
 /// The maximum number of bytes of probe output in a task's status message.
 const SHOWN_OUTPUT: usize = 100;
 

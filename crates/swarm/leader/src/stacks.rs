@@ -1,5 +1,7 @@
-//! Decides the outcome of each stack's open revision, and returns an atomic deploy that fails or is late. All that it needs
+//! Decides the outcome of each stack's open revision, and returns a deploy that fails or is late. All that it needs
 //! is in the state, so neither the client nor the leader of the deploy has to stay.
+
+mod returns;
 
 use crate::agenda::Agenda;
 use crate::requests::RequestContext;
@@ -8,6 +10,8 @@ use crate::starts::watch;
 use crate::{Leader, Step, handover};
 use model::actor::{Grant, UserRole};
 use model::handover::Handover;
+use model::reason::released::without_task_prefix;
+use model::service::UpdateState;
 use model::stack::{self, Stack, StackCause, StackFailure, StackOutcome, StackRevision, StackStep};
 use model::{Change, Service, Task, TaskState, Timestamp};
 use orchestrator::{Readiness, failed_tasks, initializes, readiness};
@@ -23,9 +27,9 @@ const ELECTION_GRACE: Duration = Duration::from_secs(15);
 /// to its network, and again before the former service loses its tasks and ports.
 const ROUTERS_FOLLOW: Duration = Duration::from_secs(2);
 
-/// How long the new tasks of an atomic deploy must run if their service sets no `monitor`. Docker's 5 s end before the
+/// How long the new tasks of a deploy that can return must run if their service sets no `monitor`. Docker's 5 s end before the
 /// usual timeout of 10 s for a first connection.
-const ATOMIC_MONITOR: Duration = Duration::from_secs(15);
+const MONITOR: Duration = Duration::from_secs(15);
 
 /// How long after a task with data has become healthy the default deadline ends at the earliest, so that the services
 /// that have waited for it can start and be watched.
@@ -204,7 +208,18 @@ fn verdict(
             service,
             task,
             message,
+            obstacle: String::new(),
         })
+    };
+    // The status of an update has Docker's words, which bury the cause.
+    let failed_update = |service: &Service, status: String| {
+        let task = failed_tasks(view, service, open.index).max_by_key(|it| it.meta.version);
+        let error = task.map(|it| without_task_prefix(&it.status.error));
+        let error = error.filter(|it| !it.is_empty());
+        failed(
+            service,
+            error.map_or(status, |it| format!("its new task has failed: {it}")),
+        )
     };
     let mut written = Vec::new();
     // A repeated deploy writes nothing, and must not prune what its failed services were to replace.
@@ -219,7 +234,7 @@ fn verdict(
         }
     }
     if open.cause == StackCause::Deploy
-        && open.timeout.is_some()
+        && open.can_return()
         && let Some((service, why)) = without_login(view, stack, open)
     {
         return failed(service, why);
@@ -237,13 +252,13 @@ fn verdict(
             && status.state.is_rollback()
             && member.spec.replaces_tasks_of(&service.spec)
         {
-            return failed(service, status.message.clone());
+            return failed_update(service, status.message.clone());
         }
         match readiness(now, view, service, since) {
             // The longer watch fails no deploy by itself, so it ends at the deadline.
-            Readiness::Ready if deadline.is_some_and(|at| at > now) => {
+            Readiness::Ready if deadline.map_or(open.may_return, |at| at > now) => {
                 if let Some(until) = watched_until(view, service).filter(|at| *at > now) {
-                    wake = wake.min(Some(until));
+                    wake = wake.into_iter().chain([until]).min();
                     late.push(service);
                 }
             }
@@ -255,6 +270,7 @@ fn verdict(
             }
             // The service that it waits for says more.
             Readiness::Blocked(why) => blocked = Some(failed(service, why)),
+            Readiness::Failed(why) if is_paused(service) => return failed_update(service, why),
             Readiness::Failed(why) => return failed(service, why),
         }
     }
@@ -270,8 +286,19 @@ fn verdict(
     })
 }
 
+fn is_paused(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|it| it.state);
+    matches!(
+        state,
+        Some(UpdateState::Paused | UpdateState::RollbackPaused)
+    )
+}
+
 /// When the revision is late. The default timeout stops no task that its health check still spares.
 fn deadline(view: &Store, stack: &Stack, open: &StackRevision) -> Option<Timestamp> {
+    if open.may_return {
+        return returns::deadline(view, stack, open);
+    }
     let deadline = open.deadline()?;
     let is_default = open.timeout == Some(stack::DEFAULT_TIMEOUT);
     let tasks = first_tasks(view, stack, open).filter(|_| is_default);
@@ -326,7 +353,7 @@ fn without_login<'a>(
     })
 }
 
-/// When the service's new tasks have run for [`ATOMIC_MONITOR`], if that applies.
+/// When the service's new tasks have run for [`MONITOR`], if that applies.
 fn watched_until(view: &Store, service: &Service) -> Option<Timestamp> {
     if service.spec.mode.is_job() || service.spec.update_config().monitor.is_some() {
         return None;
@@ -334,7 +361,7 @@ fn watched_until(view: &Store, service: &Service) -> Option<Timestamp> {
     let tasks = view.tasks_of_service(&service.id);
     let new = tasks.filter(|it| it.spec_version == service.spec_version);
     let running = new.filter(|it| it.is_wanted() && it.status.state == TaskState::Running);
-    Some(running.filter_map(|it| it.running_at).max()? + ATOMIC_MONITOR)
+    Some(running.filter_map(|it| it.running_at).max()? + MONITOR)
 }
 
 fn why_late(view: &Store, service: &Service) -> String {
@@ -376,7 +403,13 @@ impl Leader {
                 continue;
             };
             let deadline = deadline(view, stack, open).map(|at| at.max(stacks.grace));
-            let changes = match verdict(now, view, stack, open, deadline) {
+            let mut verdict = verdict(now, view, stack, open, deadline);
+            if let Verdict::Failed(why) = &mut verdict
+                && open.may_return
+            {
+                why.obstacle = returns::obstacle(view, stack, open).unwrap_or_default();
+            }
+            let changes = match verdict {
                 Verdict::Is(StackOutcome::Succeeded, _) if moved.is_some() => continue,
                 Verdict::Is(outcome, wake) if outcome == open.outcome => {
                     if let Some(at) = wake {
@@ -385,7 +418,7 @@ impl Leader {
                     continue;
                 }
                 Verdict::Is(outcome, _) => conclude(view, stack, open, outcome),
-                Verdict::Failed(mut why) if open.timeout.is_none() => {
+                Verdict::Failed(mut why) if !open.can_return() || !why.obstacle.is_empty() => {
                     if let Some(left) = &open.failure {
                         why.message += &format!("; {}: {}", left.service, left.message);
                     }

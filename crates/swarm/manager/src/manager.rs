@@ -80,6 +80,7 @@ struct Running {
     starts: JoinHandle<()>,
     providers: JoinHandle<()>,
     usage: JoinHandle<()>,
+    log_copies: JoinHandle<()>,
 }
 
 /// The configuration of a manager.
@@ -199,6 +200,9 @@ impl Manager {
             let starts = isolation::plain::spawn(crate::starts::run(here.clone()));
             let providers = isolation::plain::spawn(crate::providers::run(here.clone()));
             let usage = isolation::plain::spawn(crate::usage::run(here.clone()));
+            let log_copies =
+                crate::logs::copies::run(here.clone(), Arc::clone(&manager.inner.logs));
+            let log_copies = isolation::plain::spawn(log_copies);
             let roles = isolation::plain::spawn(roles::reconcile(here, node));
             *manager.inner.running.lock().await = Some(Running {
                 server,
@@ -212,6 +216,7 @@ impl Manager {
                 starts,
                 providers,
                 usage,
+                log_copies,
             });
             Ok(manager)
         })
@@ -523,6 +528,7 @@ impl Manager {
             starts,
             providers,
             usage,
+            log_copies,
         }) = running
         else {
             return;
@@ -536,6 +542,7 @@ impl Manager {
         starts.abort();
         providers.abort();
         usage.abort();
+        log_copies.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();
         driver.abort();

@@ -308,6 +308,12 @@ impl Executor for EngineExecutor {
         Some(self.tasks.kept_logs().subscribe())
     }
 
+    async fn extend_copy(&self, log: KeptLog, lines: Vec<LogFrame>) {
+        let line = |LogFrame { stream, time, data }| engine::logs::LogLine { stream, time, data };
+        let lines = lines.into_iter().map(line).collect();
+        self.tasks.kept_logs().extend_copy(log, lines).await;
+    }
+
     async fn forget_logs(&self, services: Vec<ServiceId>) {
         self.tasks.kept_logs().forget(services).await;
     }

@@ -98,6 +98,8 @@ kinds! {
         "the stack is deployed or rolled back";
     StackMixed "stack-mixed" "stacks" "A stack's services run different revisions of it"
         "the stack is deployed or rolled back, or its services are updated";
+    ServiceStopped "service-stopped" "stacks" "A service is stopped while others of its stack run that need it"
+        "it is started, or they are stopped";
     ServiceHeldBack "service-held-back" "limits" "A stored spec exceeds the limits of this version, so it gets no new tasks"
         "the spec is within the limits";
     ServiceFrozen "service-frozen" "restore" "After a restore, a service's spec may be outdated, so its tasks are neither started nor stopped"

@@ -45,7 +45,7 @@ pub use services::{costly_templates, held_back, of_service, rolled_back_at};
 pub use upkeep::{awaited, of_backups};
 pub use volumes::{claims_off, in_doubt, is_unprotected};
 
-use model::problem::{Problem, ProblemList};
+use model::problem::{Problem, ProblemList, Severity};
 use model::routing::RouteStatus;
 use model::{NodeId, NodeState, Service, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -151,6 +151,32 @@ pub fn is_complete(view: &Store) -> bool {
 /// Puts the most severe first, and among equals the causes before their effects.
 pub fn sort(all: &mut [Problem]) {
     all.sort_by_cached_key(|it| (it.severity, Kind::of(it), it.subject.clone()));
+}
+
+/// What visitors notice of these problems, in clauses.
+pub fn noticed(all: &[Problem]) -> Vec<String> {
+    let has_route_problem = |service: &str| {
+        (all.iter())
+            .any(|it| it.service == service && Kind::of(it) == Some(Kind::RouteWithoutTasks))
+    };
+    let clause = |it: &Problem| match (Kind::of(it)?, it.severity) {
+        (Kind::RouteFailing, _)
+        | (
+            Kind::RouterMissing
+            | Kind::RouteWithoutTasks
+            | Kind::RouteAuth
+            | Kind::RouteCertificate
+            | Kind::AddressUnheld
+            | Kind::AddressUnserved,
+            Severity::Error,
+        ) => Some(it.text.clone()),
+        (Kind::ServiceReplicas, Severity::Error) if !has_route_problem(&it.service) => {
+            Some(format!("whatever needs {} fails", it.service))
+        }
+        (Kind::ServiceStopped, _) => Some(format!("whatever needs {} fails", it.service)),
+        _ => None,
+    };
+    all.iter().filter_map(clause).collect()
 }
 
 /// The first [`MAX_OF_A_KIND`] of each kind.

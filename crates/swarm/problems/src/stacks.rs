@@ -1,9 +1,10 @@
 //! Deploys of stacks that have failed, and restores that are stuck.
 
 use crate::{Kind, since};
-use model::Timestamp;
 use model::problem::Problem;
 use model::stack::{RestorePhase, Stack};
+use model::{ServiceSpec, Timestamp};
+use std::sync::Arc;
 use std::time::Duration;
 use store::Store;
 
@@ -19,10 +20,36 @@ pub(crate) fn of_swarm(view: &Store, now: Timestamp) -> impl Iterator<Item = Pro
             abandoned(view, it),
         ]
     });
-    all.flatten().map(|it| Problem {
+    let all = all.flatten().map(|it| Problem {
         stack: it.subject.clone(),
         ..it
-    })
+    });
+    all.chain(view.stacks().flat_map(|it| stopped(view, it)))
+}
+
+/// The stopped services that a running one depends on, or that have the data of a stack which still takes requests.
+fn stopped(view: &Store, stack: &Stack) -> Vec<Problem> {
+    let services = view.services_in(&stack.name).map(|it| &it.spec);
+    let (stopped, others): (Vec<_>, Vec<_>) = services
+        .filter(|it| !it.mode.is_job())
+        .partition(|it| it.stopped.is_some());
+    let problem = |spec: &&Arc<ServiceSpec>| {
+        let (name, has_data) = (&spec.name, spec.task.written_data().next().is_some());
+        let user = others.iter().filter(|it| it.replicas() > 0).find(|it| {
+            let is_public = it.is_routed() || it.endpoint.iter().any(|it| !it.ports.is_empty());
+            it.depends_on.iter().any(|on| on.service == *name) || (has_data && is_public)
+        })?;
+        let text = format!("service {name} is stopped, while {} runs", user.name);
+        let remedy = format!("run 'starling service start {name}'");
+        Some(Problem {
+            stack: stack.name.clone(),
+            service: name.clone(),
+            ..Kind::ServiceStopped.warning(name, text, remedy)
+        })
+    };
+    // A restore has its own problems.
+    let stopped = stopped.iter().filter(|_| stack.open_restore().is_none());
+    stopped.filter_map(problem).collect()
 }
 
 fn returned(stack: &Stack) -> Option<Problem> {

@@ -3,7 +3,7 @@
 use crate::since;
 use crate::{Changed, Event, Store};
 use model::volume::relocation::{Cause, FailoverCause, MAX_RELOCATIONS, Relocation};
-use model::{Change, Claim, Proposal, Task, Timestamp};
+use model::{Availability, Change, Claim, Proposal, Task, Timestamp};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,6 +85,13 @@ impl Store {
                 entry.cause = Cause::Reboot;
             } else if self.node(&old.node).is_some_and(|it| it.disk_nearly_full()) {
                 entry.cause = Cause::FullDisk;
+            } else if self.has(model::Feature::MoveCauses) {
+                let node = self.node(&old.node);
+                if node.is_some_and(|it| it.spec.availability == Availability::Drain) {
+                    entry.cause = Cause::Drain;
+                } else if self.joins_its_stack(&entry.stack, new) {
+                    entry.cause = Cause::Stack;
+                }
             }
             return Some(entry);
         }
@@ -111,6 +118,15 @@ impl Store {
             entry.has_all_writes &= unsaved.is_none();
         }
         Some(entry)
+    }
+
+    /// Whether a stack on one host had another volume on the node of `moved` before that move.
+    fn joins_its_stack(&self, stack: &str, moved: &Claim) -> bool {
+        let settings = self.stack(stack).and_then(|it| it.settings.as_ref());
+        let together = settings.filter(|it| it.options.protect.is_some() && !it.options.spread);
+        let volumes = together.into_iter().flat_map(|it| &it.volumes);
+        let mut claims = volumes.filter_map(|it| self.claim(&it.name));
+        claims.any(|it| it.node == moved.node && it.meta.version != moved.meta.version)
     }
 
     /// Records the pause of the volumes with which `task` is the first to run on their new host.

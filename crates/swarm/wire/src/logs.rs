@@ -97,6 +97,7 @@ impl From<&KeptLog> for dispatcher::KeptLog {
             service: log.service.as_str().into(),
             slot: log.slot,
             removed_at: log.removed_at.0,
+            origin: log.origin.as_ref().map(ToString::to_string),
         }
     }
 }
@@ -108,6 +109,7 @@ impl From<dispatcher::KeptLog> for KeptLog {
             service: log.service.into(),
             slot: log.slot,
             removed_at: Timestamp(log.removed_at),
+            origin: log.origin.map(Into::into),
         }
     }
 }

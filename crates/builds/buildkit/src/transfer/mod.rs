@@ -14,6 +14,7 @@ pub use receive::Receiver;
 pub use selection::Selection;
 pub use send::{Source, send};
 pub use stat::Kind;
+pub use walk::files;
 
 use bytes::Bytes;
 use tonic::Status;

@@ -2,6 +2,7 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+use std::collections::BTreeSet;
 
 /// A metadata key, and the companion key that marks its values as escaped like a URL query.
 type Key = (&'static str, &'static str);
@@ -23,6 +24,8 @@ pub struct Selection {
     pub exclude: Vec<String>,
     /// Paths to include, which may have wildcards, together with the targets of any symlinks in them.
     pub follow: Vec<String>,
+    /// Paths that the sender leaves out, with all below them. A call does not carry these.
+    pub withheld: BTreeSet<Vec<u8>>,
 }
 
 impl Selection {
@@ -80,6 +83,7 @@ impl Selection {
             include: values(INCLUDE),
             exclude: values(EXCLUDE),
             follow: values(FOLLOW),
+            withheld: BTreeSet::new(),
         }
     }
 }

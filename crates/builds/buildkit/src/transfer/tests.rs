@@ -61,6 +61,7 @@ async fn lists_what_is_selected() {
     ] {
         let words = |text: &str| text.split_whitespace().map(String::from).collect();
         let selection = Selection {
+            withheld: Default::default(),
             name: "context".into(),
             include: words(include),
             exclude: words(exclude),

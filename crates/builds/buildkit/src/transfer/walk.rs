@@ -51,6 +51,16 @@ pub(super) fn names(directory: &OwnedFd) -> Result<Vec<Vec<u8>>, Errno> {
     Ok(names)
 }
 
+/// The paths of the selected entries other than directories, in the order of a transfer.
+pub fn files(root: &OwnedFd, selection: &Selection) -> Result<Vec<Bytes>, Status> {
+    let mut all = Vec::new();
+    walk(root, selection, &mut |stat| {
+        all.extend((stat.kind() != Kind::Directory).then_some(stat.path));
+        Ok(())
+    })?;
+    Ok(all)
+}
+
 pub(super) fn walk(
     root: &OwnedFd,
     selection: &Selection,
@@ -73,6 +83,9 @@ pub(super) fn walk(
             continue;
         };
         let path = Bytes::from(rooted::join(&level.path, &name));
+        if selection.withheld.contains(&path[..]) {
+            continue;
+        }
         let text = String::from_utf8_lossy(&path);
         let whole = level.whole || followed.whole.contains(&path[..]);
         let wanted = whole || followed.traversed.contains(&path[..]) || include.matches(&text);

@@ -200,6 +200,7 @@ impl BuildArgs {
         ];
         let args = flags.build_arg.iter().filter_map(|arg| arg.split_once('='));
         Ok(Options {
+            withheld: Default::default(),
             stack: None,
             name: String::new(),
             context: flags.context,

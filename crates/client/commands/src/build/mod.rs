@@ -4,6 +4,7 @@
 mod builders;
 pub mod cache;
 mod command;
+mod contents;
 mod destination;
 mod display;
 mod flags;
@@ -18,6 +19,7 @@ mod source;
 mod ssh;
 
 pub use command::{BuilderArgs, Verb, builder, run};
+pub use contents::context_files;
 pub use flags::BuildArgs;
 pub use options::{Built, Dockerfile, Options, Progress, Secret};
 
@@ -65,10 +67,19 @@ pub fn build(
             Err(Failure::Client(Error::Exit(_))) => "CANCELED",
             Err(_) => "FAILED",
         });
+        if done.is_ok() {
+            display.clear();
+        }
         let results = builds.iter().zip(done.iter().flatten());
         let checks: Vec<_> = results.filter(|(options, _)| options.check).collect();
         if !checks.is_empty() {
             report::checked(&mut session.console, &checks)?;
+        } else if progress == Progress::Brief {
+            let warnings = display
+                .warnings
+                .iter()
+                .map(|it| display::printable(&it.short));
+            warnings.for_each(|it| session.console.warn(format!("WARNING: {it}")));
         } else if display.is_human_readable() && !display.warnings.is_empty() {
             session
                 .console

@@ -9,11 +9,11 @@ use buildkit::{Status, names};
 use bytes::Bytes;
 use notation::text::hex;
 use ring::digest::{SHA256, digest};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use tokio::io::AsyncReadExt;
 
 pub(super) const METHODS: [&str; 8] = [
@@ -45,6 +45,10 @@ pub(super) struct Offer {
     pub(super) destinations: BTreeMap<String, Destination>,
     /// The directory that holds the credentials.
     pub(super) config: Option<PathBuf>,
+    /// See [`Options::withheld`](super::Options::withheld).
+    pub(super) withheld: BTreeSet<PathBuf>,
+    /// What the daemon has asked for, of which directory.
+    pub(super) asked: Mutex<Vec<(PathBuf, Selection)>>,
 }
 
 fn named<'a, T>(all: &'a BTreeMap<String, T>, what: &str, name: &str) -> Result<&'a T, Status> {
@@ -77,15 +81,24 @@ impl Offer {
                 call.output.send(&HealthResponse { status: 1 }).await
             }
             names::FILE_SYNC => {
-                let selection = Selection::of(&call.metadata);
+                let mut selection = Selection::of(&call.metadata);
                 let source = match selection.name.as_str() {
                     DOCKERFILE => Source::Files(self.definition.clone()),
                     CONTEXT if !self.directories.contains_key(CONTEXT) => {
                         Source::Files(BTreeMap::new())
                     }
-                    name => Source::Directory(
-                        File::open(named(&self.directories, "directory", name)?)?.into(),
-                    ),
+                    name => {
+                        let directory = named(&self.directories, "directory", name)?;
+                        let inside = self
+                            .withheld
+                            .iter()
+                            .flat_map(|it| it.strip_prefix(directory));
+                        selection.withheld = inside
+                            .map(|it| it.as_os_str().as_encoded_bytes().into())
+                            .collect();
+                        isolation::lock(&self.asked).push((directory.clone(), selection.clone()));
+                        Source::Directory(File::open(directory)?.into())
+                    }
                 };
                 transfer::send(source, selection, &call.output, &mut call.input).await
             }

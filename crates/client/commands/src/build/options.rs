@@ -1,6 +1,7 @@
 //! Build options, as set by `build` and Compose.
 
-use std::collections::BTreeMap;
+use buildkit::transfer::Selection;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 /// One build. Strings use the syntax of the `build` flags, and paths are relative to the working directory.
@@ -61,6 +62,8 @@ pub struct Options {
     pub keep_failed: bool,
     /// The stack whose deploy this build is part of.
     pub stack: Option<String>,
+    /// The real paths of files and directories that are left out of the contexts.
+    pub withheld: BTreeSet<PathBuf>,
     /// Resource limits for RUN, under the daemon's names: `memory`, `cpushares`.
     pub limits: BTreeMap<&'static str, String>,
 }
@@ -101,6 +104,9 @@ pub enum Progress {
     Quiet,
     /// One JSON object per line
     Rawjson,
+    /// On a terminal, lines that are erased after a success
+    #[value(skip)]
+    Brief,
 }
 
 /// The result of a build.
@@ -110,4 +116,5 @@ pub struct Built {
     pub id: String,
     /// The metadata that the daemon returned.
     pub metadata: BTreeMap<String, String>,
+    pub(super) asked: Vec<(PathBuf, Selection)>,
 }

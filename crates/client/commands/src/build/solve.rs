@@ -147,11 +147,13 @@ async fn one(
     let id = ["containerimage.config.digest", "containerimage.digest"]
         .iter()
         .find_map(|key| metadata.get(*key));
+    let asked = isolation::lock(&offer.asked).clone();
     Ok((
         at,
         Built {
             id: id.cloned().unwrap_or_default(),
             metadata,
+            asked,
         },
     ))
 }

@@ -52,6 +52,7 @@ fn unusable(context: &str) -> impl FnOnce(io::Error) -> Error {
 impl Request {
     pub(super) fn context(&mut self, options: &Options) -> Result<()> {
         let (context, path) = (options.context.as_str(), Path::new(&options.context));
+        self.offer.withheld.clone_from(&options.withheld);
         let from_stdin =
             matches!(&options.dockerfile, Dockerfile::Path(file) if file.as_os_str() == "-");
         let is_directory = context != "-" && path.is_dir();

@@ -13,6 +13,8 @@ use std::time::Duration;
 const PATH: &str = "/swarm/doctor";
 /// The notes in the text. Each unprotected volume has one, and they must not push the findings off the screen.
 const MAX_NOTES: usize = 5;
+/// The lines about visitors.
+const MAX_NOTICED: usize = 3;
 /// How often a new swarm with findings is examined again, and the pause before that. Its last host may still be setting up.
 const RECHECKS: usize = 2;
 const RECHECK_PAUSE: Duration = Duration::from_secs(2);
@@ -80,8 +82,37 @@ pub(super) async fn check_new(session: &mut Session) -> Result<bool> {
     Ok(diagnosis.findings.is_empty())
 }
 
-/// Renders the findings as a table, or as one line if there are none, and then other problems and notes.
+/// Whether something is broken, and what visitors notice. Empty if there is no problem.
+fn verdict(diagnosis: &Diagnosis) -> String {
+    let all = Vec::from_iter(diagnosis.findings.iter().chain(&diagnosis.other_problems));
+    let mut text = match (all.iter().find(|it| it.severity == "error"), all.len()) {
+        (_, 0) => return String::new(),
+        (Some(first), _) => format!("Something is broken: {}.\n", first.problem),
+        (None, _) if !diagnosis.noticed.is_empty() => "Something needs you now.\n".to_owned(),
+        (None, 1) => "Nothing is broken now, but 1 problem may cause harm later.\n".to_owned(),
+        (None, count) => {
+            format!("Nothing is broken now, but {count} problems may cause harm later.\n")
+        }
+    };
+    for clause in diagnosis.noticed.iter().take(MAX_NOTICED) {
+        text += &format!("For visitors: {clause}.\n");
+    }
+    match diagnosis.noticed.len() {
+        0 => text += "For visitors: no route or service is known to be down.\n",
+        count if count > MAX_NOTICED => {
+            text += &format!("For visitors: {} more, below.\n", count - MAX_NOTICED)
+        }
+        _ => {}
+    }
+    text + "\n"
+}
+
 fn text(diagnosis: &Diagnosis) -> String {
+    verdict(diagnosis) + &details(diagnosis)
+}
+
+/// Renders the findings as a table, or as one line if there are none, and then other problems and notes.
+fn details(diagnosis: &Diagnosis) -> String {
     let Diagnosis {
         hosts,
         checked,
@@ -89,6 +120,7 @@ fn text(diagnosis: &Diagnosis) -> String {
         not_checked,
         other_problems,
         notes,
+        noticed: _,
     } = diagnosis;
     let note = |it: &Finding| format!("Note: {}: {}\n", it.problem, it.remedy);
     let more = notes.len().saturating_sub(MAX_NOTES);
@@ -169,7 +201,13 @@ mod tests {
         let rest = "Not checked: h3: its version is older.";
         assert_eq!(text(&diagnosis), format!("{all} {rest}\n"));
         diagnosis.other_problems = vec![finding("warning", "data is lost", "keep it")];
-        assert!(text(&diagnosis).starts_with("The checks of 2 hosts have passed, but"));
+        assert!(text(&diagnosis).starts_with("Nothing is broken now, but 1 problem may"));
+        assert!(text(&diagnosis).contains("\nThe checks of 2 hosts have passed, but"));
+        (diagnosis.other_problems).push(finding("error", "db has no task", "start it"));
+        diagnosis.noticed = vec!["https://shop answers 503".into()];
+        let first =
+            "Something is broken: db has no task.\nFor visitors: https://shop answers 503.\n\n";
+        assert!(text(&diagnosis).starts_with(first));
     }
 
     #[test]
@@ -183,6 +221,9 @@ mod tests {
             ..Diagnosis::default()
         };
         let lines = [
+            "Something is broken: a port is closed.",
+            "For visitors: no route or service is known to be down.",
+            "",
             "SEVERITY   FINDING",
             "Error      a port is closed: open it",
             "Warning    a clock is wrong: set it",

@@ -9,7 +9,6 @@ use console::progress_lines::ProgressLines;
 use console::session::{Session, object};
 use console::wait::poll;
 use notation::reason::Code;
-use notation::reason::released::without_rpc_prefix;
 use notation::units::{format_duration, human_size};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,9 +64,9 @@ pub(crate) async fn run(session: &mut Session, args: &MoveArgs) -> Result<()> {
             message,
             ..
         }) => {
-            let (volume, why) = (&args.name, without_rpc_prefix(&message));
+            let volume = &args.name;
             return Err(Error::Failed(format!(
-                "cannot move {volume} to {node}: {why}"
+                "cannot move {volume} to {node}: {message}"
             )));
         }
         begun => begun?,
@@ -106,7 +105,7 @@ pub(crate) async fn empty(session: &mut Session, nodes: &[String]) -> Result<()>
             match begin(session, &volume, &avoid).await {
                 Ok(id) => drop(moves.insert(volume, id)),
                 Err(Error::Api { message, .. }) => {
-                    let failure = format!("cannot move {volume}: {}", without_rpc_prefix(&message));
+                    let failure = format!("cannot move {volume}: {message}");
                     failures.insert(volume, failure);
                 }
                 Err(error) => return Err(error),

@@ -9,7 +9,6 @@ use console::progress_lines::ProgressLines;
 use console::session::{Session, object};
 use console::wait::poll;
 use notation::reason::Code;
-use notation::reason::released::without_rpc_prefix;
 use notation::units::format_duration;
 
 /// Ages are shown in steps of this many nanoseconds, because standbys report only every few seconds.
@@ -33,7 +32,7 @@ pub(super) async fn fail_over(
             message,
             ..
         }) => {
-            return Err(failed(without_rpc_prefix(&message)));
+            return Err(failed(&message));
         }
         begun => begun?,
     };

@@ -6,12 +6,13 @@ use super::{ComposeArgs, Services};
 use crate::project::{Disk, invalid};
 use clap::Args;
 use client::{Error, Result};
-use commands::build::{Dockerfile, Options, Progress, Secret};
+use commands::build::{Built, Dockerfile, Options, Progress, Secret};
 use compose::containers::labels;
 use compose::{Build, FileUse, Project, Remarks, Service, Texts};
 use console::session::Session;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct BuildArgs {
@@ -78,6 +79,21 @@ pub(super) struct BuildFlags {
     /// for each, as Docker's does.
     #[arg(skip)]
     is_for_stack: bool,
+    /// What each service's build leaves out of its contexts.
+    #[arg(skip)]
+    withheld: Withheld,
+}
+
+/// The real paths that builds leave out, by the keys of their services.
+pub(crate) type Withheld = BTreeMap<String, BTreeSet<PathBuf>>;
+
+/// The result of some builds.
+#[derive(Default)]
+pub(crate) struct Images {
+    /// The ID for each tag.
+    pub(crate) ids: Texts,
+    pub(crate) builds: Vec<Built>,
+    pub(crate) warnings: Vec<String>,
 }
 
 pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &BuildArgs) -> Result<()> {
@@ -111,22 +127,37 @@ pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &BuildAr
     args.flags.build(&ctx, Some(session), names).await
 }
 
-/// Builds the images of these services for `stack deploy --build`. Returns the ID for each tag.
+/// Builds the images of these services for a stack's deploy. A success is one line.
 pub(crate) async fn build_for_stack(
     session: &Session,
     project: &Project,
-    names: Vec<String>,
+    (names, withheld): (Vec<String>, Withheld),
     quiet: bool,
-) -> Result<Texts> {
+) -> Result<Images> {
+    /// The further images that the line names.
+    const MAX_LISTED: usize = 6;
     if names.is_empty() {
-        return Ok(Texts::new());
+        return Ok(Images::default());
     }
-    let ctx = ProjectContext::of_stack(session, project.clone());
+    let (ctx, began) = (
+        ProjectContext::of_stack(session, project.clone()),
+        Instant::now(),
+    );
     let flags = BuildFlags {
         is_for_stack: true,
+        withheld,
         ..BuildFlags::to_run(quiet)
     };
-    flags.build_images(&ctx, None, names).await
+    let images = BTreeSet::from_iter(names.iter().map(|it| project.image_of(it)));
+    let mut aside = ctx.session(false);
+    aside.console.hold_warnings();
+    let mut built = flags.build_images(&ctx, Some(&mut aside), names).await?;
+    built.warnings = aside.console.take_warnings();
+    if !quiet {
+        let (images, time) = (notation::text::listed(images, MAX_LISTED), began.elapsed());
+        (session.console).line_err(format!("Built {images} in {:.1} s", time.as_secs_f64()));
+    }
+    Ok(built)
 }
 
 /// Replaces builds that differ only in their tags with one that has all the tags.
@@ -175,13 +206,12 @@ impl BuildFlags {
         self.build_images(ctx, session, names).await.map(drop)
     }
 
-    /// Also returns the ID for each tag.
     async fn build_images(
         &self,
         ctx: &ProjectContext,
         session: Option<&mut Session>,
         mut names: Vec<String>,
-    ) -> Result<Texts> {
+    ) -> Result<Images> {
         let (project, mut builds, mut warnings) = (&ctx.project, BTreeMap::new(), Vec::new());
         while let Some(name) = names.pop() {
             if builds.contains_key(&name) {
@@ -210,6 +240,7 @@ impl BuildFlags {
             .for_each(|warning| ctx.progress.warn(warning));
         let progress = match ctx.progress.style.get() {
             _ if self.quiet => Progress::Quiet,
+            _ if self.is_for_stack => Progress::Brief,
             Style::Auto => Progress::Auto,
             Style::Tty => Progress::Tty,
             Style::Plain => Progress::Plain,
@@ -219,8 +250,7 @@ impl BuildFlags {
         let (mut names, mut builds): (Vec<String>, Vec<Options>) = builds.into_iter().unzip();
         if self.is_for_stack {
             builds = merged(&builds);
-            let mut images = BTreeSet::new();
-            names.retain(|it| images.insert(project.image_of(it)));
+            names.clear();
         }
         for name in names.iter().filter(|_| !self.check) {
             let id = format!("Image {}", project.image_of(name));
@@ -234,10 +264,14 @@ impl BuildFlags {
             ctx.progress.say("Image", &project.image_of(name), "Built");
         }
         let mut ids = Texts::new();
-        for (tags, built) in tags.into_iter().zip(built) {
+        for (tags, built) in tags.into_iter().zip(&built) {
             ids.extend(tags.into_iter().map(|tag| (tag, built.id.clone())));
         }
-        Ok(ids)
+        Ok(Images {
+            ids,
+            builds: built,
+            warnings: Vec::new(),
+        })
     }
 
     fn options(
@@ -309,6 +343,7 @@ impl BuildFlags {
             push: self.push && !service.image.is_empty(),
             load: true,
             stack: self.is_for_stack.then(|| project.name.clone()),
+            withheld: self.withheld.get(name).cloned().unwrap_or_default(),
             secrets: secrets
                 .into_iter()
                 .map(|it| secret(project, it, remarks))

@@ -29,7 +29,7 @@ use client::{BoxedFuture, Error, Result};
 use console::program::{self, Part};
 use console::session::Session;
 
-pub(crate) use build::build_for_stack;
+pub(crate) use build::{Images, Withheld, build_for_stack};
 
 /// Flags of `compose`.
 #[derive(Debug, Clone, Args)]

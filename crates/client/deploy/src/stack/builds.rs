@@ -1,6 +1,7 @@
 //! The images that a stack's files build, and what the manager has under the names of its images.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use api_types::image::Image;
 use api_types::service::ServiceSpec;
@@ -11,7 +12,9 @@ use futures_util::future::join_all;
 use notation::reference::never_a_short_id;
 
 use super::taken::Taken;
+use crate::compose::Images;
 use client::Result;
+use commands::build::Built;
 use console::reference::Reference;
 use console::session::{Session, object};
 
@@ -21,6 +24,7 @@ pub(super) struct Builds {
     names: BTreeSet<String>,
     /// The IDs that this deploy has built, by name. Another build may have taken a name since.
     ids: Texts,
+    results: Vec<Built>,
     /// In a dry run, those that the deploy would build.
     planned: BTreeSet<String>,
     pub(super) taken: Taken,
@@ -51,9 +55,10 @@ pub(super) async fn inspect(session: &Session, name: &str) -> Result<Image> {
 }
 
 impl Builds {
-    pub(super) fn new(names: impl Iterator<Item = String>, ids: Texts, taken: Taken) -> Builds {
-        let ids = ids.into_iter();
+    pub(super) fn new(names: impl Iterator<Item = String>, built: Images, taken: Taken) -> Builds {
+        let ids = built.ids.into_iter();
         Builds {
+            results: built.builds,
             taken,
             planned: BTreeSet::new(),
             names: names.filter_map(|it| with_tag(&it)).collect(),
@@ -72,6 +77,16 @@ impl Builds {
     /// The ID of the image that this deploy has built under this name.
     pub(super) fn id_of(&self, name: &str) -> Option<&str> {
         self.ids.get(&with_tag(name)?).map(String::as_str)
+    }
+
+    /// The files that this deploy's build of that image has taken. `None` if they cannot be listed.
+    pub(super) fn taken_files(&self, name: &str) -> Option<BTreeSet<PathBuf>> {
+        let built = self
+            .results
+            .iter()
+            .filter(|it| Some(&*it.id) == self.id_of(name));
+        let lists: Result<Vec<_>> = built.map(Built::taken_files).collect();
+        Some(lists.ok()?.into_iter().flatten().collect())
     }
 
     /// Whether the service's image comes from a build, and not from a registry.

@@ -6,11 +6,13 @@ use compose::stack::protect::{Options, Report};
 use compose::stack::{self, DeployPlan, Stack};
 use compose::{Project, Warning};
 
+use super::advice::BUILDS;
 use super::builds::Builds;
-use super::sources::Sources;
+use super::sources::{Choice, Sources};
 use super::survey::{self, Deployed, Survey};
 use super::taken::{self, Taken};
 use super::{DeployArgs, about, label, outcome, protect, trial, warnings, write};
+use crate::compose::Images;
 use crate::project::{self, Disk, invalid};
 use api_types::stack_record::StackRecord;
 use client::{Error, Result};
@@ -28,6 +30,7 @@ struct Prepared {
     /// The last revision.
     after: Option<u64>,
     record: Option<StackRecord>,
+    is_protected: bool,
 }
 
 pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<()> {
@@ -42,7 +45,8 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
     label(&args.stack)?;
     let (project, deployed) = super::load::project(session, args).await?;
     // The file may have been found in a parent directory.
-    if args.files.compose_file.is_empty() {
+    let is_here = std::env::current_dir().is_ok_and(|it| it.as_os_str() == &*project.directory);
+    if args.files.compose_file.is_empty() && !(is_here && args.advice.is_brief()) {
         session
             .console
             .line_err(format!("Using {}", project.files.join(", ")));
@@ -53,7 +57,7 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
     let built: Vec<String> = built.map(|it| it.0.clone()).collect();
     let keys = Vec::from_iter(built.iter().map(|name| format!("services.{name}.build")));
     let unbuilt = Vec::from_iter(remarks.extract_if(.., |it| keys.contains(&it.about)));
-    project::warn(session, &remarks);
+    args.advice.warn(session, &remarks);
     // A mistake in the files is reported even without a daemon.
     let mut deployed = deployed?;
     let (taken, mut source) = match &args.images_from {
@@ -67,13 +71,8 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
         source.get_or_insert_default().message.clone_from(message);
     }
     let (mut builds, before) = (1, deployed.record.clone());
-    let Prepared {
-        stack,
-        survey,
-        outcomes,
-        after,
-        record,
-    } = loop {
+    let last_outcome = deployed.outcome.clone();
+    let mut prepared = loop {
         match prepare(
             session,
             args,
@@ -103,42 +102,76 @@ async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
         deployed = Deployed::read(session, args).await?;
         deployed.record.clone_from(&before);
     };
-    let revision = write::services(
-        session,
-        args,
-        &stack,
-        &survey,
-        &outcomes,
+    let waits = !args
+        .detach
+        .unwrap_or(!args.atomic && !prepared.is_protected);
+    let extras = write::Extras {
+        source,
+        record: prepared.record.take(),
+        may_return: waits && prepared.is_protected && !args.atomic,
+    };
+    let Prepared {
+        stack,
+        survey,
+        outcomes,
         after,
-        (source, record),
-    )
-    .await?;
-    ensure_none_is_held_back(session, &stack, &survey).await?;
-    // A deploy that changes nothing has nothing to return.
-    let atomic = revision.filter(|_| args.atomic && revision != after);
-    match (atomic, args.detach.unwrap_or(!args.atomic)) {
-        (Some(number), false) => outcome::wait(session, &stack.name, number, args.quiet).await?,
-        (Some(number), true) => outcome::detach(session, &stack.name, number).await?,
-        (None, false) => {
-            let plan = stack::plan(&stack, &survey.found, args.prune).map_err(invalid)?;
-            let has_orphans = !plan.orphans.is_empty();
-            let services = stack
-                .services
-                .iter()
-                .map(|it| (it.name.as_str(), outcomes.contains_key(&it.name)));
+        ..
+    } = &prepared;
+    let revision = write::services(session, args, stack, survey, outcomes, *after, extras).await?;
+    ensure_none_is_held_back(session, stack, survey).await?;
+    match (waits, revision.filter(|_| revision != *after)) {
+        (true, _) => wait(session, args, &prepared, revision, &last_outcome).await?,
+        (false, Some(number)) if args.atomic => {
+            outcome::detach(session, &stack.name, number).await?
+        }
+        (false, _) => {}
+    }
+    survey.secrets_and_configs.sweep(session, &stack.name).await
+}
+
+/// Waits for the outcome of the deploy, after which the stack is at `revision`.
+async fn wait(
+    session: &mut Session,
+    args: &DeployArgs,
+    prepared: &Prepared,
+    revision: Option<u64>,
+    last_outcome: &str,
+) -> Result<()> {
+    let (stack, survey, outcomes) = (&prepared.stack, &prepared.survey, &prepared.outcomes);
+    let (is_new, is_brief) = (revision != prepared.after, args.advice.is_brief());
+    let services = stack.services.iter().map(|it| it.name.as_str());
+    let mut services = Vec::from_iter(services.map(|it| (it, outcomes.contains_key(it))));
+    // After a failure, a service that this deploy leaves alone may be the one that does not run.
+    let covers_all = args.detach.is_some() || (!args.atomic && last_outcome != outcome::SUCCEEDED);
+    match revision {
+        Some(number) if is_new && args.atomic => {
+            outcome::wait(session, &stack.name, number, args.quiet).await
+        }
+        Some(number) if is_brief => {
+            if is_new || last_outcome == outcome::RUNNING {
+                outcome::wait(session, &stack.name, number, args.quiet).await?;
+            }
+            services.retain(|(_, is_written)| covers_all && !is_written);
+            outcome::wait_for_services(session, &stack.name, services, None, false, true).await
+        }
+        _ => {
+            let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
+            let prunes = args.prune && !plan.orphans.is_empty();
             outcome::wait_for_services(
                 session,
                 &stack.name,
-                services.collect(),
+                services,
                 revision,
-                args.prune && has_orphans,
+                prunes,
                 args.quiet,
             )
             .await?;
+            match revision.filter(|_| is_new && prepared.is_protected) {
+                Some(number) => outcome::wait(session, &stack.name, number, true).await,
+                None => Ok(()),
+            }
         }
-        (None, true) => {}
     }
-    survey.secrets_and_configs.sweep(session, &stack.name).await
 }
 
 /// The swarm as a deploy finds it, once its images are built.
@@ -168,31 +201,38 @@ async fn build(
         if is_recorded { buildable } else { &[] },
         &deployed,
     );
-    let (keys, kept) = match (args.build, &args.images_from, options.mode) {
-        (true, ..) => (buildable.to_vec(), Vec::new()),
-        (_, Some(_), _) => Default::default(),
-        (_, None, None) => (Vec::new(), unbuilt.to_vec()),
+    let mut choice = Choice::default();
+    match (args.build, &args.images_from, options.mode) {
+        (true, ..) => choice.keys = buildable.to_vec(),
+        (_, Some(_), _) => {}
+        (_, None, None) => choice.kept = unbuilt.to_vec(),
         (_, None, Some(_)) => {
-            let (mut keys, mut kept) = sources.choose(session, args, unbuilt).await;
+            choice = sources.choose(session, (project, args), unbuilt).await;
+            let Choice { keys, kept, .. } = &mut choice;
             let others = Vec::from_iter(buildable.iter().filter(|it| !keys.contains(it)).cloned());
             keys.extend(protect::unbuilt(session, project, &others, &deployed.services).await);
             kept.retain(|it| {
                 keys.iter()
                     .all(|key| it.about != format!("services.{key}.build"))
             });
-            (keys, kept)
         }
-    };
-    project::warn(session, &kept);
-    let mut ids = compose::Texts::new();
+    }
+    project::warn(session, &choice.kept);
+    let (keys, mut built) = (choice.keys, Images::default());
     if !keys.is_empty() && !args.dry_run {
         warnings::flush(session);
-        ids = crate::compose::build_for_stack(session, project, keys.clone(), args.quiet).await?;
+        let wanted = (keys.clone(), choice.withheld);
+        built = crate::compose::build_for_stack(session, project, wanted, args.quiet).await?;
+        let new = built
+            .warnings
+            .iter()
+            .filter(|it| args.advice.is_new_about(BUILDS, it));
+        new.for_each(|it| session.console.warn(it));
         // Somebody may have changed the stack during the build.
         deployed = Deployed::read(session, args).await?;
     }
     let images = buildable.iter().map(|it| project.image_of(it));
-    let mut builds = Builds::new(images, ids, taken.clone());
+    let mut builds = Builds::new(images, built, taken.clone());
     let planned = keys.iter().filter(|_| args.dry_run);
     builds.plan(
         planned
@@ -313,12 +353,13 @@ async fn write_prerequisites(
     let Tried {
         stack,
         options,
-        report,
+        whole,
+        mut report,
         mut survey,
         plan,
         outcomes,
         after,
-        ..
+        built,
     } = tried;
     for task in outcomes.values().filter_map(|it| it.unplaced.first()) {
         session.console.warn(format!(
@@ -326,12 +367,31 @@ async fn write_prerequisites(
             task.service_name, task.reason
         ));
     }
+    // A brief deploy says nothing about the services that it leaves alone, except for what concerns the whole stack.
+    let of_stack = whole.warnings.iter().filter(|it| args.advice.is_new(it));
+    for warning in of_stack.filter(|_| args.advice.is_brief()) {
+        session.console.warn(warning);
+    }
     warnings::flush(session);
     if options.mode.is_some() {
         trial::ensure_all_can_start(&plan, &outcomes)?;
     }
     if !args.quiet {
-        session.console.text(&protect::table(&report))?;
+        session
+            .console
+            .text(&protect::table(&report, &args.advice))?;
+    }
+    // The answer to the write repeats them, but comes too late for the record.
+    for (name, outcome) in &outcomes {
+        for note in &outcome.notes {
+            args.advice.is_new_about(name, note);
+        }
+    }
+    if let Some(record) = &mut report.record {
+        record.advice = args.advice.digests(&|subject| match subject {
+            BUILDS => built.is_empty(),
+            name => survey.found.service(name).is_some() && !outcomes.contains_key(name),
+        });
     }
     if args.backup && !outcomes.is_empty() {
         let before = Vec::from_iter(survey.found.services.iter().map(|it| &it.spec));
@@ -358,6 +418,7 @@ async fn write_prerequisites(
         outcomes,
         after,
         record,
+        is_protected: options.mode.is_some(),
     })
 }
 

@@ -82,9 +82,14 @@ pub(super) async fn values(session: &Session, stack: &str, names: &[String]) -> 
     Ok(answer.values)
 }
 
-async fn update(session: &Session, stack: &str, request: &StackVariablesUpdate) -> Result<()> {
+async fn update(
+    session: &Session,
+    stack: &str,
+    request: &StackVariablesUpdate,
+    query: client::Query<'_>,
+) -> Result<()> {
     let path = history::path(stack, "/variables")?;
-    match session.client.post(&path, &[], Some(request)).await {
+    match session.client.post(&path, query, Some(request)).await {
         Err(err) if err.is_not_found() => Err(Error::Failed(
             "the variables of a stack need Starling 0.8.0 on all managers: upgrade them".into(),
         )),
@@ -92,10 +97,16 @@ async fn update(session: &Session, stack: &str, request: &StackVariablesUpdate) 
     }
 }
 
-/// Adds or replaces variables.
-pub async fn store(session: &Session, stack: &str, set: Texts) -> Result<()> {
-    let remove = Vec::new();
-    update(session, stack, &StackVariablesUpdate { set, remove }).await
+/// Adds or replaces variables. A dry run only fails if the swarm would refuse them.
+pub async fn store(session: &Session, stack: &str, set: Texts, is_dry_run: bool) -> Result<()> {
+    let (remove, query) = (Vec::new(), is_dry_run.then_some(client::DRY_RUN));
+    update(
+        session,
+        stack,
+        &StackVariablesUpdate { set, remove },
+        query.as_slice(),
+    )
+    .await
 }
 
 /// The variables of a file that the swarm can keep, and the names of the others.
@@ -223,7 +234,7 @@ pub(super) async fn run(session: &mut Session, command: &EnvCommand) -> Result<(
             stack
         }
     };
-    update(session, stack, &request).await?;
+    update(session, stack, &request, &[]).await?;
     let verb = if request.remove.is_empty() {
         "Set"
     } else {

@@ -75,7 +75,7 @@ pub(super) fn committed(path: &str) -> Result<Vec<u8>, String> {
 }
 
 /// The entries that Git prints.
-fn ask(directory: &str, arguments: &[&str], input: &str) -> Result<Vec<String>, String> {
+pub(super) fn ask(directory: &str, arguments: &[&str], input: &str) -> Result<Vec<String>, String> {
     let listed = output(directory, arguments, input)?;
     let listed = String::from_utf8_lossy(&listed);
     Ok(listed.split_terminator('\0').map(str::to_owned).collect())

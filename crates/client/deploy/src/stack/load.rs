@@ -25,6 +25,9 @@ pub(super) async fn project(
     {
         let found = swarm(session, &args.stack, &deployed.services, "").await?;
         deployed.record = found.record.unwrap_or_default();
+        if !args.dry_run {
+            args.advice.follow(&deployed.record.advice);
+        }
     }
     let deployed = answer.as_ref().unwrap_or(&none);
     let stored = deployed.options();
@@ -46,7 +49,7 @@ pub(super) async fn project(
     if translates == Some(true) && answer.is_ok() {
         let networks: Vec<Network> = session.client.get("/networks", &[]).await?;
         let replaced = protect::replace_traefik_networks(&mut project, &networks);
-        project::warn(session, &replaced);
+        args.advice.warn(session, &replaced);
     }
     Ok((project, answer))
 }
@@ -74,7 +77,7 @@ async fn load(session: &Session, args: &DeployArgs, stored: &Deployed) -> Result
         mut project,
         warnings,
     } = protect::load(options, &Disk, &running, checkout).map_err(invalid)?;
-    project::warn(session, &warnings);
+    args.advice.warn(session, &warnings);
     let kept = protect::spellings(running.keep);
     match &protect::keep_secrets(&mut project, deployed, &kept, &Disk)[..] {
         [] => Ok(project),

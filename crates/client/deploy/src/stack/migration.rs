@@ -146,7 +146,7 @@ impl Rehearsal {
             uploads: uploads.collect(),
             builds: builds.iter().filter(|it| !is_copied(it)).cloned().collect(),
             failures: failures.collect(),
-            table: protect::table(report),
+            table: protect::table(report, &Default::default()),
         });
     }
 }
@@ -197,6 +197,7 @@ impl FirstDeploy {
         args.files.compose_file = files.files;
         args.files.env_file = files.env_files;
         args.files.profile = files.profiles;
+        args.detach = Some(true);
         args.with_registry_auth = with_registry_auth;
         Ok(FirstDeploy(args))
     }
@@ -232,7 +233,12 @@ impl FirstDeploy {
     pub fn build<'a>(session: &'a Session, rehearsed: &'a Rehearsed) -> BoxedFuture<'a, ()> {
         Box::pin(async move {
             let (project, keys) = (&rehearsed.project, rehearsed.builds.clone());
-            let built = crate::compose::build_for_stack(session, project, keys, false);
+            let built = crate::compose::build_for_stack(
+                session,
+                project,
+                (keys, Default::default()),
+                false,
+            );
             built.await.map(drop)
         })
     }

@@ -1,8 +1,10 @@
 //! `stack`: runs the services of a Compose file in the swarm.
 
+mod advice;
 mod backup;
 mod builds;
 mod checkout;
+mod context;
 mod deploy;
 mod disposable;
 mod dry_run;
@@ -135,7 +137,7 @@ pub struct FileFlags {
 /// Flags of `stack deploy`.
 #[derive(Debug, Clone, Args)]
 #[command(
-    after_help = "Examples:\n  starling stack deploy --protect --https web=shop.example.com shop\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop\n  starling stack deploy --build --atomic shop\n  starling stack deploy --images-from staging --backup --atomic shop"
+    after_help = "Examples:\n  starling stack deploy --protect --https web=shop.example.com shop\n  starling stack deploy shop\n  starling stack deploy --dry-run shop\n  starling stack deploy --images-from staging --backup shop"
 )]
 pub struct DeployArgs {
     /// Stack name
@@ -144,17 +146,17 @@ pub struct DeployArgs {
     files: FileFlags,
     #[command(flatten)]
     protect: protect::Flags,
-    /// Exit immediately (default without --atomic); with --detach=false, wait for the services to converge
+    /// Neither wait for the outcome nor return after a failure (default for a stack that is not protected, without --atomic)
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = commands::parse::flag)]
     detach: Option<bool>,
-    /// Return the whole stack to its previous state if a service fails, even if this client has gone
+    /// Return the whole stack after any failure, also in a first deploy, or after a migration or a task with data has started
     #[arg(long)]
     atomic: bool,
     /// With --atomic, return the stack if the deploy takes longer than this (1s to 24h, default 10m)
     #[arg(long, value_name = "DURATION", requires = "atomic", value_parser = timeout)]
     timeout: Option<i64>,
-    /// Build the images on the manager first; the nodes need no registry. A protected stack builds the committed changes
-    /// of its sources without it
+    /// Build the images on the manager first; the nodes need no registry. A protected stack builds the changes
+    /// of its sources without it, in a Git checkout once they are committed
     #[arg(long, conflicts_with = "dry_run")]
     build: bool,
     /// Use exactly the images that this stack's services of the same names run
@@ -189,6 +191,8 @@ pub struct DeployArgs {
     format: Option<String>,
     #[arg(skip)]
     rehearsal: migration::Rehearsal,
+    #[arg(skip)]
+    advice: advice::Advice,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]
@@ -302,10 +306,7 @@ async fn parts<T: DeserializeOwned>(session: &Session, path: &str, stack: &str) 
 /// Returns a `map_err` callback that names the object that the daemon rejected.
 fn about(kind: &str, name: &str) -> impl FnOnce(Error) -> Error {
     move |err| match err {
-        Error::Api { message, .. } => {
-            let why = notation::reason::released::without_rpc_prefix(&message);
-            Error::Failed(format!("{kind} {name}: {why}"))
-        }
+        Error::Api { message, .. } => Error::Failed(format!("{kind} {name}: {message}")),
         other => other,
     }
 }

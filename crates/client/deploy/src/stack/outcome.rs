@@ -17,7 +17,8 @@ use console::wait::poll;
 
 pub(super) const RUNNING: &str = "running";
 pub(super) const AWAITING: &str = "awaiting promotion";
-const SUCCEEDED: &str = "succeeded";
+pub(super) const SUCCEEDED: &str = "succeeded";
+const RETURNED: &str = "returned";
 
 /// The exit code of shells after SIGINT. A script must not take an unknown outcome for a success.
 pub(super) const INTERRUPTED: i32 = 130;
@@ -85,7 +86,7 @@ fn leave(session: &Session, stack: &str, revision: &StackRevision, why: &Error) 
     }
 }
 
-/// The wait of a deploy that is not atomic. It also covers the services that the deploy has not changed.
+/// The wait of a deploy that cannot return. It also covers the services that the deploy has not changed.
 pub(super) async fn wait_for_services(
     session: &mut Session,
     stack: &str,
@@ -117,8 +118,8 @@ pub(super) async fn wait_for_services(
         Ok((outcome != RUNNING || start.elapsed() >= PATIENCE).then_some(outcome))
     });
     let outcome = outcome.await.ok().flatten();
-    if result.is_err() {
-        versions::print(session, stack).await;
+    if let Err(Error::Failed(why)) = result {
+        return Err(Error::Failed(why + &versions::text(session, stack).await));
     } else if outcome.as_deref() == Some(AWAITING) && !quiet {
         session.console.line_err(promotion_advice(stack, number));
     }
@@ -141,7 +142,14 @@ pub(super) async fn wait(
 ) -> Result<()> {
     let begun = read_patiently(session, stack, number).await?;
     let (recorder, client) = (Recorder::default(), session.client.under(""));
-    let created = names(&begun, if begun.atomic { &["create"] } else { &[] });
+    let created = names(
+        &begun,
+        if begun.atomic || begun.may_return {
+            &["create"]
+        } else {
+            &[]
+        },
+    );
     let recording = join_all(created.iter().map(|it| recorder.follow(&client, it)));
     let recording = recording.map(drop).shared();
     let revision = tokio::select! {
@@ -161,7 +169,7 @@ pub(super) async fn wait(
     };
     let (service, task) = (failure.service.as_str(), &failure.task_id);
     let mut lines = progress::last_lines_of_task(session, service, task).await;
-    if created.contains(&service) {
+    if created.contains(&service) && revision.outcome == RETURNED {
         let _ = tokio::time::timeout(PATIENCE, recording).await;
         lines = recorder.last_lines(service, task).unwrap_or(lines);
         if !task.is_empty() {
@@ -171,20 +179,21 @@ pub(super) async fn wait(
             );
         }
     }
-    if revision.outcome == "returned" {
-        session
-            .console
-            .line_err(format!("{subject} has failed: returning all services."));
-        match wait_for_return(session, stack, number + 1, quiet).await {
-            Ok(()) | Err(Error::Exit(_)) => {}
-            Err(err) => session.console.line_err(err.to_string()),
-        }
-    } else {
-        versions::print(session, stack).await;
+    let cause = format!("Revision {number} failed: {why}{lines}");
+    if revision.outcome != RETURNED {
+        let stays = match failure.obstacle.as_str() {
+            "" => String::new(),
+            why => format!("\nThe stack was not returned, because {why}."),
+        };
+        let versions = versions::text(session, stack).await;
+        return Err(Error::Failed(format!("{cause}{stays}{versions}")));
     }
-    Err(Error::Failed(format!(
-        "Revision {number} failed: {why}{lines}"
-    )))
+    // The return may take minutes.
+    session.console.line_err(cause);
+    match wait_for_return(session, stack, number + 1, quiet).await {
+        Ok(()) | Err(Error::Exit(_)) => Err(Error::Silent),
+        Err(err) => Err(err),
+    }
 }
 
 async fn wait_for_return(
@@ -199,9 +208,11 @@ async fn wait_for_return(
     }
     let ended = follow(session, stack, &begun, quiet).await?;
     if ended.outcome != SUCCEEDED {
-        versions::print(session, stack).await;
+        let versions = versions::text(session, stack).await;
         let why = history::failure(&ended).unwrap_or(ended.outcome);
-        return Err(Error::Failed(format!("The return did not finish: {why}")));
+        return Err(Error::Failed(format!(
+            "The return did not finish: {why}{versions}"
+        )));
     }
     let state = match ended.restores {
         0 => "has no services, as before".to_owned(),
@@ -235,7 +246,7 @@ async fn follow(
     let mut revision = begun.clone();
     let end = poll(session, async |session: &mut Session| {
         revision = read(session, stack, begun.number).await?;
-        if matches!(revision.outcome.as_str(), RUNNING | AWAITING | SUCCEEDED) {
+        if matches!(revision.outcome.as_str(), RUNNING | AWAITING) {
             overview.show(session).await?;
         }
         match revision.outcome.as_str() {
@@ -248,11 +259,11 @@ async fn follow(
                     .any(progress::awaits_promotion)
                     .then_some(()))
             }
-            SUCCEEDED => overview.finish(session).map(Some),
             _ => Ok(Some(())),
         }
     });
     let end = end.await.and_then(|it| it.ok_or(Error::Exit(INTERRUPTED)));
+    overview.clear(session)?;
     end.inspect_err(|err| leave(session, stack, &revision, err))?;
     Ok(revision)
 }

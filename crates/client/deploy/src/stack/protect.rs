@@ -17,11 +17,12 @@ use futures_util::future::join_all;
 use notation::stack_options::is_protected;
 use notation::text::printable;
 
+use super::advice::Advice;
 use super::builds::{self, Builds};
 use super::checkout::ProjectFiles;
 use super::survey::Deployed;
 use super::{history, warnings};
-use crate::project::{self, invalid};
+use crate::project::invalid;
 
 /// The characters of the services that a row of the table names, so that it fits a terminal.
 const MAX_NAMED_CHARS: usize = 30;
@@ -266,7 +267,7 @@ pub(super) async fn apply(
     let (mut report, mut found) = (Report::default(), Vec::new());
     let routes = protect::route(stack, project, options, &facts, &mut found).map_err(invalid)?;
     // They explain a refusal for a route that would be lost.
-    project::warn(session, &std::mem::take(&mut found));
+    args.advice.warn(session, &std::mem::take(&mut found));
     if options.mode.is_some() {
         let files = ProjectFiles::of(&project.directory);
         report = protect::apply(stack, project, options, &facts, &files, &mut found)
@@ -311,7 +312,7 @@ pub(super) async fn apply(
             found.extend(hint(stack, deployed));
         }
     }
-    project::warn(session, &found);
+    args.advice.warn(session, &found);
     report.decisions.extend(routes);
     Ok(report)
 }
@@ -365,30 +366,37 @@ fn hint(stack: &Stack, deployed: &[Service]) -> Option<Warning> {
     })
 }
 
-/// The decisions as a table, what protects the volumes, and what changes.
-pub(super) fn table(report: &Report) -> String {
-    let changes = String::from_iter(
-        report
-            .changes
-            .iter()
-            .map(|it| format!("{}\n", printable(it))),
-    );
-    if report.decisions.is_empty() {
-        return changes;
-    }
-    let mut table = "SOURCE\tSERVICES\tBECOMES\n".to_owned();
+/// The new decisions as a table, what protects the volumes if that is new, and what changes.
+pub(super) fn table(report: &Report, advice: &Advice) -> String {
+    let mut rows = String::new();
     for row in &report.decisions {
         let mut named = Vec::from_iter(row.services.iter().map(String::as_str));
         while named.len() > 1 && named.join(", ").len() > MAX_NAMED_CHARS {
             named.pop();
         }
         let services = notation::text::listed(&row.services, named.len());
-        table += &format!(
-            "{}\t{services}\t{}\n",
-            printable(&row.source),
-            printable(&row.detail)
-        );
+        let (source, detail) = (printable(&row.source), printable(&row.detail));
+        let row = format!("{source}\t{services}\t{detail}\n");
+        rows.extend(advice.is_new(&row).then_some(row));
     }
-    let summary = String::from_iter(report.summary.iter().map(|line| format!("{line}\n")));
-    format!("{}{summary}{changes}\n", console::table::align(&table))
+    let mut text = match rows.is_empty() {
+        true => String::new(),
+        false => console::table::align(&format!("SOURCE\tSERVICES\tBECOMES\n{rows}")),
+    };
+    let summary = report
+        .summary
+        .iter()
+        .filter(|_| !report.decisions.is_empty());
+    text.extend(
+        summary
+            .filter(|it| advice.is_new(it))
+            .map(|it| format!("{it}\n")),
+    );
+    text.extend(
+        report
+            .changes
+            .iter()
+            .map(|it| format!("{}\n", printable(it))),
+    );
+    text + if rows.is_empty() { "" } else { "\n" }
 }

@@ -10,7 +10,7 @@ use compose::stack::{Found, Stack, is_predefined};
 use super::builds::Builds;
 use super::secrets_and_configs::SecretsAndConfigs;
 use super::{DeployArgs, history, images, outcome, parts, rebuilt};
-use crate::project::{self, invalid};
+use crate::project::invalid;
 use client::{Error, Result};
 use commands::service::{list, progress, spec};
 use console::session::Session;
@@ -36,6 +36,8 @@ pub(super) struct Deployed {
     pub(super) services: Vec<Service>,
     /// The number of its last revision; `None` if the swarm keeps none.
     pub(super) after: Option<u64>,
+    /// The outcome of that revision; empty if there is none.
+    pub(super) outcome: String,
     settings: Option<StackSettings>,
     /// Those of `stack env`.
     pub(super) variables: compose::Texts,
@@ -62,6 +64,7 @@ impl Deployed {
             record: StackRecord::default(),
             services: services(session, stack, args.dry_run).await?,
             after: history.is_some().then(|| last.map_or(0, |it| it.number)),
+            outcome: last.map(|it| it.outcome.clone()).unwrap_or_default(),
             settings: history.and_then(|it| it.settings),
         })
     }
@@ -115,7 +118,7 @@ pub(super) async fn survey(
             found.stalled.insert(service.spec.name.clone(), why);
         }
     }
-    let networks = networks(session, stack, &mut found).await?;
+    let networks = networks(session, args, stack, &mut found).await?;
     let secrets_and_configs = SecretsAndConfigs::survey(session, stack, &mut found).await?;
     let only_here = images::resolve(session, args, stack, &builds, &mut found).await?;
     builds.warn_of_volumes(session, stack, &found).await;
@@ -175,6 +178,7 @@ pub(super) async fn stalled(session: &Session, service: &Service) -> Result<Opti
 
 async fn networks(
     session: &Session,
+    args: &DeployArgs,
     stack: &Stack,
     found: &mut Found,
 ) -> Result<Vec<CreateRequest>> {
@@ -186,7 +190,7 @@ async fn networks(
             None => missing.push(wanted.request.clone()),
         }
     }
-    project::warn(session, &warnings);
+    args.advice.warn(session, &warnings);
     for name in stack
         .services
         .iter()

@@ -3,7 +3,6 @@
 use api_types::stack::{StackPromoteResponse, StackRevision, StackRollbackResponse};
 use api_types::starling::DryRunPlan;
 use clap::Args;
-use notation::reason::released::without_rpc_prefix;
 use serde::de::DeserializeOwned;
 
 use super::{history, outcome};
@@ -61,9 +60,7 @@ impl SwitchArgs {
         query.extend((last.number != 0).then_some(("after", after.as_str())));
         let path = history::path(&self.stack, rest)?;
         match session.client.post_json(&path, &query, None::<&()>).await {
-            Err(Error::Api { message, .. }) => {
-                Err(Error::Failed(without_rpc_prefix(&message).to_owned()))
-            }
+            Err(Error::Api { message, .. }) => Err(Error::Failed(message)),
             answer => answer,
         }
     }

@@ -274,7 +274,7 @@ async fn text(
     let mut text = format!(
         "Plan for the stack {}; nothing was changed.\n\n{}",
         args.stack,
-        super::protect::table(found.report)
+        super::protect::table(found.report, &args.advice)
     );
     text.extend(
         found

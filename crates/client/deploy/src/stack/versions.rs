@@ -1,9 +1,9 @@
-//! Says which revision each service runs after a failure.
+//! Says which revision the changed services run after a failure, and what to do.
 
-use api_types::Filters;
 use api_types::service::Service;
 use api_types::stack::{StackRevision, StackService};
 use api_types::task::Task;
+use api_types::{Filters, Timestamp};
 
 use super::{filtered, history, parts};
 use client::Result;
@@ -18,12 +18,12 @@ pub(super) fn image(service: &StackService) -> String {
     }
 }
 
-/// Never fails, since its error would replace that of the deploy.
-pub(super) async fn print(session: &Session, stack: &str) {
+/// Lines to append to a failure. It never fails, since its error would replace that of the deploy.
+pub(super) async fn text(session: &Session, stack: &str) -> String {
     let text = table(session, stack).await;
-    session.console.line_err(
-        text.unwrap_or_else(|err| format!("WARNING: cannot tell what the services run: {err}")),
-    );
+    let text =
+        text.unwrap_or_else(|err| format!("WARNING: cannot tell what the services run: {err}"));
+    format!("\n{}", text.trim_end())
 }
 
 async fn table(session: &Session, stack: &str) -> Result<String> {
@@ -34,9 +34,11 @@ async fn table(session: &Session, stack: &str) -> Result<String> {
     for service in last.services.iter().filter(|it| it.action != "remove") {
         let (name, runs) = (&service.name, service.runs);
         let revision = history.revisions.iter().find(|it| it.number == runs);
+        if service.action == "keep" && runs == last.number {
+            continue;
+        }
         let version = match revision.and_then(|it| it.services.iter().find(|it| it.name == *name)) {
             Some(then) if runs < last.number => format!("{runs} (old)\t{}", image(then)),
-            Some(now) if now.action == "keep" => format!("{runs} (unchanged)\t{}", image(now)),
             Some(now) => format!("{runs} (new)\t{}", image(now)),
             None => "none\t-".to_owned(),
         };
@@ -70,11 +72,25 @@ async fn table(session: &Session, stack: &str) -> Result<String> {
         let all = running(session, Filters::new().add("service", name)).await?;
         table += &format!("{name}\tnot removed\t{image}\t{all} running\n");
     }
-    let advice = String::from_iter(history::rollback_advice(stack, &history).map(|it| it + "\n"));
-    Ok(format!(
-        "\nThe services of stack {stack} now run:\n{}{advice}",
+    let program = console::program::name();
+    let mut text = if table.lines().count() > 1 {
         align(&table)
-    ))
+    } else {
+        String::new()
+    };
+    text += &format!("To go on, correct that, and run '{program} stack deploy {stack}'.\n");
+    if let to @ 1.. = history.rollback_to {
+        text += &format!(
+            "To go back to the code of revision {to}, run '{program} stack rollback {stack}'.\n"
+        );
+    }
+    if last.failure.is_some_and(|it| !it.obstacle.is_empty()) && history.rollback_to != 0 {
+        let began = Timestamp::new(last.created_at.unix_seconds(), 0);
+        text += &format!(
+            "If that code cannot read the new data, first stop the application, and run '{program} stack restore --at {began} {stack}'.\n"
+        );
+    }
+    Ok(text)
 }
 
 async fn running(session: &Session, filters: &Filters) -> Result<usize> {

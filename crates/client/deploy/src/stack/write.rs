@@ -48,6 +48,35 @@ impl Notes {
     }
 }
 
+/// What a revision gets beside its services.
+pub(super) struct Extras {
+    pub(super) source: Option<StackSource>,
+    pub(super) record: Option<StackRecord>,
+    pub(super) may_return: bool,
+}
+
+/// The settings that an update changes, such as `image, Env`.
+fn changed(trial: &DryRunPlan) -> String {
+    /// The further settings are counted.
+    const MAX_LISTED: usize = 5;
+    let mut names = Vec::new();
+    for path in trial.diff.iter().map(|it| it.path.as_str()) {
+        let outer = ["TaskTemplate.", "ContainerSpec.", "Starling."];
+        let inner = outer
+            .iter()
+            .fold(path, |rest, it| rest.strip_prefix(it).unwrap_or(rest));
+        let name = match inner.split(['.', '[']).next().unwrap_or(inner) {
+            name if name == "Image" || path == IMAGE_ID => "image",
+            name => name,
+        };
+        names.extend((!names.contains(&name)).then_some(name));
+    }
+    match names.is_empty() {
+        true => String::new(),
+        false => format!(": {}", notation::text::listed(names, MAX_LISTED)),
+    }
+}
+
 /// `after` is the last revision, if the swarm keeps revisions. Returns the revision that the stack is at now.
 pub(super) async fn services(
     session: &mut Session,
@@ -56,7 +85,7 @@ pub(super) async fn services(
     survey: &Survey,
     outcomes: &Outcomes,
     after: Option<u64>,
-    (source, stack_record): (Option<StackSource>, Option<StackRecord>),
+    extras: Extras,
 ) -> Result<Option<u64>> {
     // Plan again, now that all IDs are known.
     let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
@@ -68,7 +97,8 @@ pub(super) async fn services(
             .map(|it| &it.spec)
             .filter(|it| outcomes.contains_key(&it.name));
         let mut request = request(session, args, survey, &plan, changed, after)?;
-        (request.source, request.record) = (source, stack_record);
+        (request.source, request.record) = (extras.source, extras.record);
+        request.may_return = extras.may_return;
         recorded = record(session, args, &request).await?;
     }
     if let Some(why) = plan.needs_revision.as_ref().filter(|_| recorded.is_none()) {
@@ -82,21 +112,25 @@ pub(super) async fn services(
             None => remove::one(session, "service", name, &orphan.id).await?,
         }
     }
-    let mut notes = Notes::default();
+    let (mut notes, is_brief) = (Notes::default(), args.advice.is_brief());
+    if is_brief && outcomes.is_empty() && (!args.prune || plan.orphans.is_empty()) {
+        (session.console).line(format!("Stack {} is up to date.", stack.name))?;
+    }
     for Step { spec, .. } in &plan.steps {
         let name = &spec.name;
         if !outcomes.contains_key(name) {
-            session
-                .console
-                .line(format!("Service {name} is up to date"))?;
+            if !is_brief {
+                (session.console).line(format!("Service {name} is up to date"))?;
+            }
             continue;
         }
         let current = survey.found.service(name);
         session.console.line(match current {
+            Some(_) if is_brief => format!("Updating service {name}{}", changed(&outcomes[name])),
             Some(current) => format!("Updating service {name} (id: {})", current.id),
             None => format!("Creating service {name}"),
         })?;
-        let (warnings, note) = match &recorded {
+        let (mut warnings, note) = match &recorded {
             Some(answer) => {
                 let written = answer.services.iter().find(|it| it.name == *name);
                 let written = written.cloned().unwrap_or_default();
@@ -107,16 +141,28 @@ pub(super) async fn services(
                 (answer.warnings.unwrap_or_default(), answer.image_note)
             }
         };
+        let mut additions = current.iter().flat_map(|it| &it.starling);
+        if is_brief && additions.any(|it| !it.image_id.is_empty()) {
+            warnings
+                .retain(|it| ImageNote::reason_of(it, note.as_ref()) != Some(ImageReason::Pinned));
+        }
+        warnings.retain(|it| args.advice.is_new_about(name, it));
         for warning in notes.unseen(&outcomes[name], warnings, note.as_ref()) {
             session.console.warn(warning);
         }
     }
-    for warning in recorded.iter().flat_map(|it| &it.warnings) {
+    for warning in recorded
+        .iter()
+        .filter(|_| !is_brief)
+        .flat_map(|it| &it.warnings)
+    {
         session.console.warn(warning);
     }
     super::warnings::flush(session);
     let revision = recorded.map(|it| it.revision);
-    if let Some(number) = revision.filter(|_| !args.quiet && revision != after) {
+    if let Some(number) =
+        revision.filter(|_| !args.quiet && !extras.may_return && revision != after)
+    {
         session.console.line_err(format!(
             "Recorded revision {number} of stack {}",
             stack.name
@@ -169,6 +215,7 @@ fn request<'a>(
         remove,
         orphans,
         atomic: args.atomic,
+        may_return: false,
         source: None,
         record: None,
         timeout: args.timeout.unwrap_or(0),
@@ -216,13 +263,10 @@ async fn post(
         match session.client.post_json(&path, query, Some(request)).await {
             Err(Error::Api {
                 status, message, ..
-            }) => {
-                let why = notation::reason::released::without_rpc_prefix(&message).to_owned();
-                if status != 501 {
-                    return Err(Error::Failed(why));
-                }
-                why
-            }
+            }) => match status {
+                501 => message,
+                _ => return Err(Error::Failed(message)),
+            },
             answer => return answer.map(Sent::Accepted),
         }
     };

@@ -209,6 +209,13 @@ impl<'a> Run<'a> {
             false => None,
         };
         let steps = self.plan(&data, default, is_stopped).await?;
+        if !self.variables.is_empty()
+            && let Err(error) =
+                deploy::stack::env::store(self.session, name, self.variables.clone(), true).await
+        {
+            let text = format!("{error}; or fetch the file, and pass --env-file .env");
+            self.report.add(Level::Error, ".env", text);
+        }
         let deploy = self.rehearse((&data, &steps), &images).await?;
         if self.report.count(Level::Error) == 0 {
             self.read_ahead(&steps).await?;
@@ -224,7 +231,7 @@ impl<'a> Run<'a> {
         let stored = deploy::stack::env::read(self.session, name).await?;
         self.variables.retain(|name, _| !stored.contains_key(name));
         if !self.variables.is_empty() {
-            deploy::stack::env::store(self.session, name, self.variables.clone()).await?;
+            deploy::stack::env::store(self.session, name, self.variables.clone(), false).await?;
         }
         if let Some((_, rehearsed)) = &deploy {
             FirstDeploy::build(self.session, rehearsed).await?;

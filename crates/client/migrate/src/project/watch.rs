@@ -221,18 +221,25 @@ impl Run<'_> {
             false => "but is not fully protected",
         };
         Ok(format!(
-            "Stack {name} runs, {state}. The project is stopped on {host}, and keeps its data.\nDeploy later releases with '{}'.",
+            "Stack {name} runs, {state}. The project is stopped on {host}, and keeps its data.\nDeploy later releases with '{}'. Add --build once if it builds images, because those are copies.",
             self.later_deploy()
         ))
     }
 
-    /// The command that deploys the same files again.
+    /// The command for later releases. The stack remembers the flags for files in the checkout.
     fn later_deploy(&self) -> String {
-        let flags = super::files::deploy_flags(&self.args.stack.files_or(self.started.clone()));
-        format!(
-            "starling stack deploy --build {flags}{}",
-            self.old.project.name
-        )
+        let mut files = self.args.stack.files_or(self.started.clone());
+        files.profiles.clear();
+        for paths in [&mut files.files, &mut files.env_files] {
+            if paths
+                .iter()
+                .all(|it| !it.starts_with('/') && !it.starts_with(".."))
+            {
+                paths.clear();
+            }
+        }
+        let flags = super::files::deploy_flags(&files);
+        format!("starling stack deploy {flags}{}", self.old.project.name)
     }
 
     async fn protection(&mut self) -> Result<BTreeSet<String>> {

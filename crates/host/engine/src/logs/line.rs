@@ -42,6 +42,19 @@ pub(super) fn parse(line: &[u8]) -> Option<LogLine> {
     })
 }
 
+/// The line of the file, with its newline.
+pub(super) fn format(line: &LogLine) -> String {
+    let entry = serde_json::json!({
+        "log": String::from_utf8_lossy(&line.data),
+        "stream": match line.stream {
+            LogStream::Stdout => "stdout",
+            LogStream::Stderr => "stderr",
+        },
+        "time": notation::time::format_nanos(line.time.0),
+    });
+    format!("{entry}\n")
+}
+
 /// Whether the line matches the options.
 pub(super) fn wanted(line: &LogLine, options: &LogOptions) -> bool {
     let stream = match line.stream {

@@ -7,7 +7,8 @@ use crate::record::State;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use model::logs::LogOptions;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use tokio::sync::watch;
 
@@ -22,6 +23,22 @@ impl Engine {
         match record.filter(|it| !it.config.log.settings().unreadable) {
             Some(record) => save(&record.log_path, record.config.log.max_files, to, limit),
             None => Ok(0),
+        }
+    }
+
+    /// Adds lines to a file like that of [`Engine::save_log`], and returns its size. Beyond `limit` bytes, it keeps the last
+    /// half of those. It blocks.
+    ///
+    /// # Errors
+    /// When the file cannot be written.
+    pub fn extend_saved_log(path: &Path, lines: &[LogLine], limit: u64) -> io::Result<u64> {
+        disk::create_private_dir(path.parent().unwrap_or(path))?;
+        let mut options = std::fs::OpenOptions::new();
+        let mut file = options.append(true).create(true).mode(0o600).open(path)?;
+        file.write_all(String::from_iter(lines.iter().map(super::line::format)).as_bytes())?;
+        match file.metadata()?.len() {
+            size if size > limit => save(path, 1, path, limit.div_ceil(2)),
+            size => Ok(size),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Execs: additional processes in a running container.
 
 use super::execs::{Exec, ExecConfig, ExecPhase, ExecView};
-use super::relay::{LiveProcess, Relay, Stdin};
+use super::relay::{Hangup, LiveProcess, Relay, Stdin};
 use super::{StreamError, TerminalSize, Wanted};
 use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
@@ -114,6 +114,12 @@ impl Engine {
             }
             Ok(relay)
         })
+    }
+
+    /// Lets the exec get SIGHUP when its relay ends, like a login shell whose connection is lost.
+    pub fn hang_up_with(&self, id: &str, relay: &mut Relay) {
+        let exec = self.0.execs.get(id).ok().filter(|_| relay.live.is_some());
+        relay.hangup = exec.map(|it| Hangup(it.phase.subscribe()));
     }
 
     /// Resizes an exec's terminal. Succeeds if it has none, or no longer has one.

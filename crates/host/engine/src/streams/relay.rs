@@ -1,15 +1,18 @@
 //! Relays bytes between a client and a process, and decides when to stop.
 
+use super::execs::ExecPhase;
 use crate::logs::LogLine;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use model::logs::LogStream;
 use notation::keys::DetachKeys;
+use rustix::process::{Pid, Signal, kill_process};
 use sandbox::client::{Attachment, Input, Output};
 use sandbox::streams::{MAX_CHUNK, StreamName};
 use std::pin::pin;
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::watch;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
 /// A chunk of output.
@@ -21,6 +24,21 @@ pub struct Relay {
     /// Earlier output, which is sent first.
     pub(super) earlier: Option<BoxStream<'static, Vec<LogLine>>>,
     pub(super) live: Option<LiveProcess>,
+    pub(super) hangup: Option<Hangup>,
+}
+
+/// Sends SIGHUP to an exec that still runs when this is dropped.
+pub(super) struct Hangup(pub(super) watch::Receiver<ExecPhase>);
+
+impl Drop for Hangup {
+    fn drop(&mut self) {
+        if let ExecPhase::Running { pid } = *self.0.borrow()
+            && let Some(pid) = Pid::from_raw(pid)
+        {
+            // It may have exited just now.
+            let _ = kill_process(pid, Signal::HUP);
+        }
+    }
 }
 
 /// A process that runs or is about to.
@@ -64,6 +82,7 @@ impl Relay {
         Relay {
             earlier: Some(futures_util::stream::iter([vec![line]]).boxed()),
             live: None,
+            hangup: None,
         }
     }
 
@@ -81,6 +100,7 @@ impl Relay {
         if let Some(live) = self.live {
             live.run(from, &to).await;
         }
+        drop(self.hangup);
     }
 }
 

@@ -50,6 +50,9 @@ pub struct StackRevision {
     pub restores: u64,
     /// Set for an atomic deploy, which returns to the revision before it.
     pub timeout: Option<Duration>,
+    /// Set for another deploy that returns after a failure, unless old code could then meet new data. It keeps no later
+    /// deploy or restore out.
+    pub may_return: bool,
     /// How far it has come.
     pub outcome: StackOutcome,
     /// When it got that outcome (leader's clock).
@@ -97,6 +100,8 @@ pub struct StackFailure {
     pub task: Option<TaskId>,
     /// The reason, for the user.
     pub message: String,
+    /// Why the deploy was not returned, although it [might have been](StackRevision::may_return).
+    pub obstacle: String,
 }
 
 /// Why a revision was recorded.
@@ -109,7 +114,7 @@ pub enum StackCause {
     Found,
     /// A client requested a rollback.
     Rollback,
-    /// The leader undid an atomic deploy.
+    /// The leader undid a deploy.
     Return,
 }
 
@@ -172,6 +177,8 @@ pub struct StackDeploy {
     pub services: Vec<DeployedService>,
     /// Makes it atomic.
     pub timeout: Option<Duration>,
+    /// See [`StackRevision::may_return`].
+    pub may_return: bool,
     /// See [`StackRevision::source`].
     pub source: StackSource,
 }
@@ -207,6 +214,8 @@ pub enum StackStep {
         restores: u64,
         /// See [`StackRevision::timeout`].
         timeout: Option<Duration>,
+        /// See [`StackRevision::may_return`].
+        may_return: bool,
         /// See [`StackRevision::source`].
         source: StackSource,
     },
@@ -277,6 +286,11 @@ impl StackRevision {
         self.services.get(at.ok()?)
     }
 
+    /// Whether a failure can lead to a return.
+    pub fn can_return(&self) -> bool {
+        self.timeout.is_some() || self.may_return
+    }
+
     /// When the leader returns it, if it is atomic and still running.
     pub fn deadline(&self) -> Option<Timestamp> {
         (self.outcome == StackOutcome::Running).then_some(self.since + self.timeout?)
@@ -336,12 +350,12 @@ impl Stack {
         self.restore.as_deref().filter(|it| it.is_open())
     }
 
-    /// The revision to which an open atomic deploy would return.
+    /// The revision to which an open deploy would return.
     pub fn fallback(&self) -> Option<&StackRevision> {
-        self.revision(self.open().filter(|it| it.timeout.is_some())?.number - 1)
+        self.revision(self.open().filter(|it| it.can_return())?.number - 1)
     }
 
-    /// The atomic deploy that the leader has undone, until the next deploy or rollback.
+    /// The deploy that the leader has undone, until the next deploy or rollback.
     pub fn returned(&self) -> Option<&StackRevision> {
         let last = self.last().filter(|it| it.cause == StackCause::Return)?;
         self.revision(last.restores + 1)

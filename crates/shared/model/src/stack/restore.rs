@@ -17,6 +17,8 @@ pub struct StackRestore {
     pub number: u64,
     /// Counts the writes of all restores of the stack. A write must have the next value, so a former leader changes nothing.
     pub step: u64,
+    /// Who began it; empty under a hold. Written by the store.
+    pub user: String,
     /// The time to which it goes back; absent in an undo.
     pub at: Option<Timestamp>,
     /// How far it has come.

@@ -42,6 +42,10 @@ pub struct Relocation {
 pub enum Cause {
     /// A user asked for it.
     Request,
+    /// Its host was drained.
+    Drain,
+    /// The other volumes of its stack were on the new host.
+    Stack,
     /// The swarm was about to reboot its host.
     Reboot,
     /// Its tasks did not start after the move before.
@@ -63,6 +67,8 @@ impl Cause {
     pub fn name(self) -> &'static str {
         match self {
             Cause::Request => "request",
+            Cause::Drain => "drain",
+            Cause::Stack => "stack",
             Cause::Reboot => "reboot",
             Cause::Undo => "undo",
             Cause::FullDisk => "full-disk",
@@ -104,6 +110,8 @@ impl Relocation {
         let from = &self.from;
         match self.cause {
             Cause::Request => "a user asked for it".into(),
+            Cause::Drain => format!("{from} was drained"),
+            Cause::Stack => format!("it followed its stack to {}", self.to),
             Cause::Reboot => format!("{from} was to be rebooted"),
             Cause::Undo => format!("its tasks did not start on {from}"),
             Cause::FullDisk => format!("the disk of {from} was full"),

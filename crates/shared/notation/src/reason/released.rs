@@ -124,9 +124,12 @@ pub fn field(message: &str) -> Option<Field> {
 
 // The texts below are Docker's. Its own clients match them, so every version must keep them.
 
-/// An error without the prefix that gRPC clients print.
-pub fn without_rpc_prefix(message: &str) -> &str {
-    message.split_once(" desc = ").map_or(message, |(_, it)| it)
+/// An error without the prefix that gRPC clients print, also where it quotes another.
+pub fn without_rpc_prefix(message: &str) -> String {
+    let mut parts = message.split("rpc error: code = ");
+    let first = parts.next();
+    let others = parts.map(|part| part.split_once(" desc = ").map_or(part, |it| it.1));
+    first.into_iter().chain(others).collect()
 }
 
 /// Whether a task's container exists, but its command could not be executed.
@@ -207,6 +210,8 @@ mod tests {
         let refused = "rpc error: code = FailedPrecondition desc = it is in use";
         assert_eq!(code(400, refused), Some(Code::FailedPrecondition));
         assert_eq!(without_rpc_prefix(refused), "it is in use");
+        let quoted = format!("cannot join: {refused}");
+        assert_eq!(without_rpc_prefix(&quoted), "cannot join: it is in use");
         let dnsrr = "EndpointSpec: port published with ingress mode can't be used with dnsrr mode";
         assert_eq!(field(dnsrr), Some(Field::EndpointMode));
         let twice = "EndpointSpec: duplicate published ports provided";

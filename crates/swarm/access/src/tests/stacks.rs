@@ -82,6 +82,7 @@ fn a_rollback_needs_the_rights_for_the_current_and_the_earlier_spec() {
     let roll_back = |then, now| {
         let mut world = World::with([then]);
         let step = StackStep::Record {
+            may_return: false,
             cause: StackCause::Deploy,
             restores: 0,
             timeout: None,

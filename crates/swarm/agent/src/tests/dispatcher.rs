@@ -57,6 +57,15 @@ fn to_agent(kind: ToAgentKind) -> ToAgent {
 impl Dispatcher for Service {
     type SessionStream = ReceiverStream<Result<ToAgent, Status>>;
 
+    type CopyLogsStream = ReceiverStream<Result<wire::pb::dispatcher::CopiedLines, Status>>;
+
+    async fn copy_logs(
+        &self,
+        _: Request<wire::pb::dispatcher::CopiedLogs>,
+    ) -> Result<Response<Self::CopyLogsStream>, Status> {
+        Err(Status::unimplemented("the fake executor keeps no logs"))
+    }
+
     async fn session(
         &self,
         request: Request<Streaming<ToManager>>,

@@ -285,7 +285,8 @@ async fn the_task_state_follows_the_health_check() {
     let why = "health probe failed 3 of 3 times: no";
     check.send_replace(Health::Unhealthy(why.into()));
     let status = session.wait_for_state("a", TaskState::Failed).await;
-    let text = "task: non-zero exit (143): dockerexec: unhealthy container: health probe failed 3 of 3 times: no";
+    let text =
+        "task: non-zero exit (143): unhealthy container: health probe failed 3 of 3 times: no";
     assert_eq!(
         (status.error.as_str(), status.message.as_str()),
         (text, why)

@@ -37,7 +37,7 @@ const LISTENING: &str = "starting: waiting until it listens where its predecesso
 /// start period and, as reports come at doubling counts, more than a hundred after it.
 const MAX_TRANSIENT_ERRORS: u32 = 8;
 /// Docker's exit cause for a task whose container became unhealthy.
-const UNHEALTHY_CAUSE: &str = "dockerexec: unhealthy container";
+const UNHEALTHY_CAUSE: &str = "unhealthy container";
 /// Precedes the probe's result while a failing health check does not stop the task.
 const INITIALIZING: &str =
     "not healthy yet, and left running because it may be initializing its data";

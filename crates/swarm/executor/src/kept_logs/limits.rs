@@ -85,6 +85,7 @@ mod tests {
     /// Logs of `size` bytes, removed at these times. Their tasks are named `SERVICE-TIME`.
     fn logs(service: &str, times: std::ops::Range<i64>, size: u64) -> Vec<(KeptLog, u64)> {
         let log = |time| KeptLog {
+            origin: None,
             task: format!("{service}-{time}").into(),
             service: service.into(),
             slot: 1,

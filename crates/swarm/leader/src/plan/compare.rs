@@ -34,8 +34,18 @@ type Slots = BTreeMap<(Arc<str>, ServiceId, SlotKey), Arc<Task>>;
 
 /// The tasks of one stack that stay as they are.
 pub(crate) fn unchanged_in(stack: &str, before: &Store, after: &Store) -> u64 {
+    let is_own = |task: &Task| model::stack::of(&task.service_labels) == Some(stack);
+    unchanged(&is_own, before, after)
+}
+
+/// The tasks of these services that stay as they are.
+pub(crate) fn unchanged_of(services: &BTreeSet<&str>, before: &Store, after: &Store) -> u64 {
+    unchanged(&|it| services.contains(&*it.service_name), before, after)
+}
+
+fn unchanged(is_own: &dyn Fn(&Task) -> bool, before: &Store, after: &Store) -> u64 {
     let stays = |task: &Arc<Task>| {
-        model::stack::of(&task.service_labels) == Some(stack)
+        is_own(task)
             && before
                 .task(&task.id)
                 .is_some_and(|it| it.placed_on().is_some())

@@ -127,6 +127,9 @@ pub fn plan_as(
     if let Subject::Stack(name) = &subject {
         plan.unchanged = compare::unchanged_in(name, &before, &state);
     }
+    if let Subject::Service(_) = &subject {
+        plan.unchanged = compare::unchanged_of(&is_own, &before, &state);
+    }
     plan.version = subject.version(&before);
     let is_waiting = |it: &mut model::plan::Unplaced| awaits_failover(&state, &it.service_name);
     let waiting = Vec::from_iter(plan.unplaced.extract_if(.., is_waiting));

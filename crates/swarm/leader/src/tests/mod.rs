@@ -263,6 +263,9 @@ impl Agent {
                 }
                 DesiredState::Running if self.fails => TaskState::Failed,
                 DesiredState::Running => TaskState::Running,
+                DesiredState::Complete if task.spec.container.image == "endless" => {
+                    TaskState::Running
+                }
                 DesiredState::Complete if state == TaskState::Running => TaskState::Complete,
                 DesiredState::Complete => TaskState::Running,
                 DesiredState::Shutdown | DesiredState::Remove => TaskState::Shutdown,

@@ -404,6 +404,9 @@ proptest! {
                     real_shape.remove(id);
                 }
                 prop_assert_eq!(planned_shape, real_shape);
+                // The plan of one service counts only its own tasks.
+                prop_assert!(planned.unchanged <= real.unchanged);
+                real.unchanged = planned.unchanged;
                 prop_assert_eq!(planned, real);
             }
             (planned, real) => prop_assert!(false, "{:?} but {:?}", planned, real),
@@ -470,7 +473,7 @@ fn a_plan_omits_pending_work_of_other_services() {
 }
 
 #[test]
-fn a_requested_rollback_does_not_fail_and_a_completed_job_is_unchanged() {
+fn a_requested_rollback_does_not_fail_and_counts_no_other_service() {
     let mut h = Harness::new(&["a"]);
     h.start(spec("job", Mode::GlobalJob));
     let id = h.start(replicated("web", 1));
@@ -497,7 +500,7 @@ fn a_requested_rollback_does_not_fail_and_a_completed_job_is_unchanged() {
             plan.notes.len(),
             plan.fails
         ),
-        (1, 1, 0, false)
+        (1, 0, 0, false)
     );
 }
 

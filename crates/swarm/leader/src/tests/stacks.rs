@@ -2,6 +2,7 @@
 
 mod atomic;
 mod code;
+mod default_returns;
 mod first_starts;
 mod guard;
 mod handovers;
@@ -156,6 +157,7 @@ fn deployment(
     request(
         h,
         StackAction::Deploy(StackDeploy {
+            may_return: false,
             source: Default::default(),
             remove,
             services: services.collect(),

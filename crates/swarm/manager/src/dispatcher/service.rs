@@ -5,7 +5,7 @@ use super::sessions::{Opened, Sessions, message};
 use crate::auth::{Authorizer, Caller, unknown_node};
 use crate::doctor::Doctor;
 use crate::driver::DriverHandle;
-use crate::logs::{KeptLogs, LogBroker};
+use crate::logs::{KeptLogs, LogBroker, copies};
 use crate::machine::Machine;
 use consensus::Raft;
 use futures_util::FutureExt as _;
@@ -27,7 +27,8 @@ use wire::pb::dispatcher::dispatcher_server::Dispatcher;
 use wire::pb::dispatcher::to_agent::Message as ToAgentMessage;
 use wire::pb::dispatcher::to_manager::Message;
 use wire::pb::dispatcher::{
-    Alive, Heartbeat, ImageNames, Pace, VolumeNames, WhichImages, WhichVolumes,
+    Alive, CopiedLines, CopiedLogs, Heartbeat, ImageNames, Pace, VolumeNames, WhichImages,
+    WhichVolumes,
 };
 use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToManager, Welcome};
 
@@ -193,6 +194,24 @@ impl Dispatcher for DispatcherService {
         let node = self.authorizer.node(&request)?;
         let removed = self.take_kept_logs(node, request.into_inner()).await?;
         Ok(Response::new(removed))
+    }
+
+    type CopyLogsStream = ReceiverStream<Result<CopiedLines, Status>>;
+
+    async fn copy_logs(
+        &self,
+        request: Request<CopiedLogs>,
+    ) -> Result<Response<Self::CopyLogsStream>, Status> {
+        let (node, broker) = (self.authorizer.node(&request)?, Arc::clone(&self.logs));
+        // A former leader no longer knows who has a standby.
+        if self.sessions.of_node(&node).is_none() {
+            return Err(Status::unavailable("the node has no session here"));
+        }
+        Ok(Response::new(copies::serve(
+            broker,
+            node,
+            request.into_inner(),
+        )))
     }
 
     async fn publish_logs(

@@ -1,5 +1,6 @@
 //! Routes log lines from nodes to readers.
 
+use super::copies::Keepers;
 use super::reader::Reader;
 use super::{KeptLogs, LogStream};
 use crate::dispatcher::Sessions;
@@ -9,7 +10,7 @@ use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::{NodeId, ServiceId, TaskId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use wire::pb::dispatcher::to_agent::Message;
@@ -40,6 +41,7 @@ pub(crate) struct LogBroker {
     pub(super) machine: Arc<Machine>,
     pub(super) sessions: Arc<Sessions>,
     pub(crate) kept: Arc<KeptLogs>,
+    pub(super) keepers: watch::Sender<Keepers>,
     inner: Mutex<Inner>,
 }
 
@@ -69,6 +71,7 @@ impl LogBroker {
             machine,
             sessions,
             kept,
+            keepers: watch::Sender::default(),
             inner: Mutex::default(),
         }
     }
@@ -79,9 +82,33 @@ impl LogBroker {
 
     /// Streams the logs of the selected tasks until all logs end or the stream is dropped.
     pub(crate) fn read(self: &Arc<Self>, selector: LogSelector, options: LogOptions) -> LogStream {
+        self.open_reader(selector, options, None)
+    }
+
+    /// Streams the lines of a service that `keeper` is to copy: those that other nodes have themselves.
+    pub(super) fn read_for(
+        self: &Arc<Self>,
+        keeper: &NodeId,
+        service: &ServiceId,
+        options: LogOptions,
+    ) -> LogStream {
+        let (services, tasks) = (vec![service.clone()], Vec::new());
+        self.open_reader(
+            LogSelector { services, tasks },
+            options,
+            Some(keeper.clone()),
+        )
+    }
+
+    fn open_reader(
+        self: &Arc<Self>,
+        selector: LogSelector,
+        options: LogOptions,
+        keeper: Option<NodeId>,
+    ) -> LogStream {
         let (lines, receiver) = mpsc::channel(LINE_BUFFER);
         let (reader, inbox) = mpsc::channel(BACKLOG);
-        let reader = Reader::new(Arc::clone(self), selector, options, reader, lines);
+        let reader = Reader::new(Arc::clone(self), selector, options, keeper, reader, lines);
         isolation::plain::spawn(reader.run(inbox));
         Box::pin(ReceiverStream::new(receiver))
     }

@@ -1,4 +1,4 @@
-//! Which nodes keep logs of removed tasks. Each node lists them in its session, and the leader has the lists only in
+//! Which nodes keep logs of removed tasks, and copies of logs. Each node lists them in its session, and the leader has the lists only in
 //! memory. So a node that is down or older is never asked for them.
 
 use crate::dispatcher::Sessions;
@@ -107,7 +107,7 @@ impl KeptLogs {
         let (task, spec) = named.last()?;
         let inner = isolation::lock(&self.0);
         let (node, log) = inner.all().find(|(_, log)| log.task == *task)?;
-        let mut found = describe(node, log, spec);
+        let mut found = describe(log.origin.as_ref().unwrap_or(node), log, spec);
         // It tells whether the log is that of a terminal.
         Arc::make_mut(&mut found.task).spec = Arc::clone(&spec.task);
         Some(found)

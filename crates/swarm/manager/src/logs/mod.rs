@@ -1,6 +1,7 @@
 //! The log broker. The leader requests task logs from the nodes and merges their streams.
 
 mod broker;
+pub(crate) mod copies;
 mod kept;
 mod order;
 mod progress;

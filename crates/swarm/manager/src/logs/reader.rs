@@ -3,7 +3,7 @@
 //!
 //! An unavailable node is retried when it reconnects: for a limited time without `follow`, and indefinitely with it.
 //! The new subscription starts after the last line of each task. The kept logs of removed tasks are never waited for,
-//! and never reported as missing.
+//! and never reported as missing. The [copy](super::copies) of a log is read only if the original cannot be.
 
 use super::broker::{FromNode, LogBroker};
 use super::order::Order;
@@ -39,6 +39,8 @@ type Tasks = BTreeMap<TaskId, ServiceId>;
 struct NodeSubscription {
     node: NodeId,
     tasks: Tasks,
+    /// If it reads copies, the node of their tasks.
+    origin: Option<NodeId>,
     /// The deadline for the node to start sending.
     until: Instant,
     /// The time of the request, or of the node's last message.
@@ -57,12 +59,16 @@ pub(super) struct Reader {
     broker: Arc<LogBroker>,
     selector: LogSelector,
     options: LogOptions,
+    /// The node for whose copy the lines are read. It gets neither its own, nor copies, nor notices.
+    keeper: Option<NodeId>,
     /// Cloned into each subscription.
     inbox: mpsc::Sender<FromNode>,
     lines: mpsc::Sender<Result<LogMessage, String>>,
     open: BTreeMap<u64, NodeSubscription>,
     missing: BTreeMap<NodeId, Missing>,
     asked: BTreeSet<TaskId>,
+    /// The tasks whose copies were requested.
+    copied: BTreeSet<TaskId>,
     /// The kept logs that were requested, until their first line is forwarded.
     unsent: BTreeMap<TaskId, KeptLog>,
     progress: Progress,
@@ -82,6 +88,7 @@ impl Reader {
         broker: Arc<LogBroker>,
         selector: LogSelector,
         options: LogOptions,
+        keeper: Option<NodeId>,
         inbox: mpsc::Sender<FromNode>,
         lines: mpsc::Sender<Result<LogMessage, String>>,
     ) -> Reader {
@@ -89,11 +96,13 @@ impl Reader {
             broker,
             selector,
             options,
+            keeper,
             inbox,
             lines,
             open: BTreeMap::new(),
             missing: BTreeMap::new(),
             asked: BTreeSet::new(),
+            copied: BTreeSet::new(),
             unsent: BTreeMap::new(),
             progress: Progress::default(),
             order: Order::default(),
@@ -213,10 +222,12 @@ impl Reader {
                     && view.task(&log.task).is_none()
             })
         };
+        let (originals, mut copies): (Vec<_>, Vec<_>) =
+            found.into_iter().partition(|it| it.1.origin.is_none());
         let mut by_node: BTreeMap<NodeId, Tasks> = BTreeMap::new();
-        for (node, log) in found {
+        for (node, log) in originals {
             if self.asked.insert(log.task.clone()) {
-                self.unsent.insert(log.task.clone(), log.clone());
+                self.note_unsent(&log);
                 by_node
                     .entry(node)
                     .or_default()
@@ -225,6 +236,42 @@ impl Reader {
         }
         for (node, tasks) in by_node {
             self.ask_node(&node, tasks);
+        }
+        // A node that answers has deleted the log on purpose, or is about to list it.
+        let is_away = |node: &NodeId| self.broker.sessions.of_node(node).is_none();
+        copies.retain(|(_, log)| !self.asked.contains(&log.task) && log.origin.iter().all(is_away));
+        self.ask_copies(copies);
+    }
+
+    fn note_unsent(&mut self, log: &KeptLog) {
+        if self.keeper.is_none() {
+            self.unsent.insert(log.task.clone(), log.clone());
+        }
+    }
+
+    /// Requests the copies of the logs of these tasks, whose node is unavailable.
+    fn ask_copies_of(&mut self, tasks: &Tasks) {
+        let is_wanted = |log: &KeptLog| log.origin.is_some() && tasks.contains_key(&log.task);
+        self.ask_copies(self.broker.kept.to_read(&is_wanted));
+    }
+
+    /// Requests copies from the nodes that have them, once per task.
+    fn ask_copies(&mut self, mut copies: Vec<(NodeId, KeptLog)>) {
+        if self.keeper.is_some() {
+            return;
+        }
+        // A former standby has a copy that has ended earlier.
+        copies.sort_by_key(|it| std::cmp::Reverse(it.1.removed_at));
+        let mut by_nodes: BTreeMap<(NodeId, Option<NodeId>), Tasks> = BTreeMap::new();
+        for (node, log) in copies {
+            if self.copied.insert(log.task.clone()) {
+                self.note_unsent(&log);
+                let tasks = by_nodes.entry((node, log.origin)).or_default();
+                tasks.insert(log.task, log.service);
+            }
+        }
+        for ((node, origin), tasks) in by_nodes {
+            self.subscribe_on(&node, tasks, origin);
         }
     }
 
@@ -242,12 +289,14 @@ impl Reader {
             nodes.filter(|node| view.node(node).is_none()).collect()
         };
         let mut by_node: BTreeMap<&NodeId, Tasks> = BTreeMap::new();
+        let mut orphans = Tasks::new();
         for task in tasks {
             let Some(node) = task.placed_on() else {
                 continue;
             };
             // Its logs were removed with its node, which needs no notice.
             if task.status.state == TaskState::Orphaned && removed.contains(node) {
+                orphans.insert(task.id.clone(), task.service.clone());
                 continue;
             }
             if self.asked.insert(task.id.clone()) {
@@ -258,10 +307,19 @@ impl Reader {
         for (node, tasks) in by_node {
             self.ask_node(node, tasks);
         }
+        if !orphans.is_empty() {
+            self.ask_copies_of(&orphans);
+        }
+    }
+
+    fn ask_node(&mut self, node: &NodeId, tasks: Tasks) {
+        if self.keeper.as_ref() != Some(node) {
+            self.subscribe_on(node, tasks, None);
+        }
     }
 
     /// Subscribes on one node. Tasks that have already shown lines resume after them.
-    fn ask_node(&mut self, node: &NodeId, tasks: Tasks) {
+    fn subscribe_on(&mut self, node: &NodeId, tasks: Tasks, origin: Option<NodeId>) {
         let (begun, new): (Tasks, Tasks) = tasks
             .into_iter()
             .partition(|(task, _)| self.progress.of(task).is_some());
@@ -271,8 +329,10 @@ impl Reader {
             }
             // With `follow`, existing lines are ordered, but later subscriptions must not hold back other nodes.
             let is_past = self.begins || !self.options.follow;
+            let follow = self.options.follow && origin.is_none();
             let options = LogOptions {
-                mark: self.options.follow && is_past,
+                follow,
+                mark: follow && is_past,
                 ..self.progress.resume(&self.options, tasks.keys())
             };
             let inbox = self.inbox.clone();
@@ -284,14 +344,35 @@ impl Reader {
                     let asked = NodeSubscription {
                         node: node.clone(),
                         tasks,
+                        origin: origin.clone(),
                         until: now + BEGIN_TIMEOUT,
                         heard: now,
                     };
                     self.open.insert(subscription, asked);
                 }
-                None => self.miss(node, tasks),
+                None => self.lose(node, tasks, origin.is_some()),
             }
         }
+    }
+
+    /// Handles a subscription that has not brought all its lines.
+    fn lose(&mut self, node: &NodeId, tasks: Tasks, has_copies: bool) {
+        match has_copies {
+            true => self.note(format!(
+                "{} has not sent its copies of logs",
+                self.name(node)
+            )),
+            false => self.miss(node, tasks),
+        }
+    }
+
+    /// The host name of a node, or its ID once it is removed.
+    fn name(&self, node: &NodeId) -> String {
+        let view = self.broker.machine.view();
+        format!(
+            "node {}",
+            view.node(node).map_or(node.as_str(), |it| it.hostname())
+        )
     }
 
     /// Records that these tasks are waiting for an unavailable node.
@@ -299,6 +380,9 @@ impl Reader {
         self.forget_removed(&mut tasks);
         if tasks.is_empty() {
             return;
+        }
+        if self.is_down(node) {
+            self.ask_copies_of(&tasks);
         }
         let missing = self.missing.entry(node.clone()).or_insert_with(|| Missing {
             tasks: Tasks::new(),
@@ -328,6 +412,9 @@ impl Reader {
             FromNode::Lines(subscription, mut lines, room) => {
                 if let Some(asked) = self.open.get_mut(&subscription) {
                     asked.heard = Instant::now();
+                    if let Some(origin) = &asked.origin {
+                        lines.iter_mut().for_each(|it| it.node.clone_from(origin));
+                    }
                 }
                 lines.retain(|line| self.progress.is_new(line));
                 self.order.push(subscription, lines, room);
@@ -344,8 +431,8 @@ impl Reader {
                     tracing::debug!(node = %asked.node, %reason, "a node's log stream was interrupted");
                 }
                 // With `follow`, a node's stream never ends normally.
-                if broken.is_some() || self.options.follow {
-                    self.miss(&asked.node, asked.tasks);
+                if broken.is_some() || (self.options.follow && asked.origin.is_none()) {
+                    self.lose(&asked.node, asked.tasks, asked.origin.is_some());
                 }
             }
         }
@@ -381,7 +468,7 @@ impl Reader {
             if let Some(asked) = self.open.remove(&subscription) {
                 self.broker.unsubscribe(subscription);
                 self.order.close(subscription);
-                self.miss(&asked.node, asked.tasks);
+                self.lose(&asked.node, asked.tasks, asked.origin.is_some());
             }
         }
         let follows = self.options.follow;
@@ -398,15 +485,28 @@ impl Reader {
                 self.ask_node(&node, missing.tasks);
                 continue;
             }
-            if self.options.follow {
-                let outlook = "will be shown when it is back";
+            let is_lost = self.is_down(&node) || now.duration_since(missing.since) >= RETRY_FOR;
+            if is_lost {
+                self.ask_copies_of(&missing.tasks);
+            }
+            let mut lacking = missing.tasks.clone();
+            lacking.retain(|id, _| !self.copied.contains(id));
+            let has_copies = lacking.len() < missing.tasks.len();
+            let outlook = match (has_copies, follows) {
+                (true, _) => {
+                    "come from a standby's copies, which lack the last seconds and older lines"
+                }
+                (false, true) => "will be shown when it is back",
+                (false, false) => "that have ended or were replaced are missing",
+            };
+            if follows {
                 self.report_missing(&node, &mut missing, outlook).await?;
-            } else if self.is_down(&node) || now.duration_since(missing.since) >= RETRY_FOR {
-                if self.options.stderr && self.are_all_former(&missing.tasks) {
-                    let outlook = "that have ended or were replaced are missing";
+            } else if is_lost {
+                // A task that has written nothing has no copy.
+                if has_copies || (self.options.stderr && self.are_all_former(&lacking)) {
                     self.report_missing(&node, &mut missing, outlook).await?;
                 } else {
-                    self.note(format!("node {node} is not available"));
+                    self.note(format!("{} is not available", self.name(&node)));
                 }
                 continue;
             }
@@ -454,12 +554,13 @@ impl Reader {
         let Some((task, service)) = missing.tasks.first_key_value() else {
             return Ok(());
         };
-        if missing.notified || !self.options.stderr {
+        if missing.notified || !self.options.stderr || self.keeper.is_some() {
             return Ok(());
         }
         missing.notified = true;
         let text = format!(
-            "[starling] node {node} is not available: the logs of {} task(s) on it {outlook}\n",
+            "[starling] {} is not available: the logs of {} task(s) on it {outlook}\n",
+            self.name(node),
             missing.tasks.len()
         );
         let line = LogMessage {

@@ -99,8 +99,9 @@ async fn lines_come_from_all_tasks_and_missing_logs_are_reported() {
             Ok(line) => String::from_utf8_lossy(&line.data).into_owned(),
             Err(notice) => notice,
         });
-        let expected = format!("node {} is not available", membership.node);
-        texts.any(|text| text.contains(&expected)).then_some(())
+        texts
+            .any(|text| text.contains("node fake is not available"))
+            .then_some(())
     };
     eventually_some("the node is missing", sessions_end).await;
     for node in [follower, leader] {
@@ -236,8 +237,8 @@ async fn following_reports_an_unavailable_node_and_resumes_when_it_is_back() {
     assert_eq!(next_line(&mut read).await, (100, "line\n".into()));
     drop(agent);
     let (_, notice) = next_line(&mut read).await;
-    let expected = format!("[starling] node {} is not available", membership.node);
-    assert!(notice.starts_with(&expected), "{notice}");
+    let expected = "[starling] node fake is not available";
+    assert!(notice.starts_with(expected), "{notice}");
     let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
     let requested = follow(&mut agent, 200).await;
     assert_eq!(
@@ -423,6 +424,7 @@ async fn kept_logs_are_read_from_the_nodes_that_list_them_and_never_waited_for()
         panic!("no id")
     };
     let log = |task: &str, service: &str| KeptLog {
+        origin: None,
         task: task.into(),
         service: service.into(),
         slot: 3,

@@ -15,6 +15,7 @@ fn record(after: u64, cause: StackCause) -> Change {
     step(
         after,
         StackStep::Record {
+            may_return: false,
             source: Default::default(),
             cause,
             restores: 0,

@@ -8,7 +8,7 @@ use model::service::MAX_REVISIONS;
 use model::stack::{
     self, Stack, StackCause, StackChange, StackMember, StackOutcome, StackRevision, StackStep,
 };
-use model::{Change, Refusal, Service};
+use model::{Change, Feature, Refusal, Service};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -29,6 +29,7 @@ impl Run<'_> {
                 cause,
                 restores,
                 timeout,
+                may_return,
                 source,
             } => {
                 let record = &source.record;
@@ -44,6 +45,7 @@ impl Run<'_> {
                     number: change.after + 1,
                     restores: *restores,
                     timeout: *timeout,
+                    may_return: *may_return,
                     source,
                     ..self.revision_of_stack(name, *cause)
                 }));
@@ -73,7 +75,14 @@ impl Run<'_> {
                     stack.restore.as_ref().map_or(0, |it| it.step) + 1,
                     restore.step,
                 )?;
-                stack.restore = Some(restore.clone());
+                let begun = stack.restore.take_if(|it| it.number == restore.number);
+                let mut restore = restore.clone();
+                restore.user = match begun {
+                    Some(begun) => begun.user,
+                    None if self.format < Feature::RestoreUsers.since().format() => String::new(),
+                    None => self.user.into(),
+                };
+                stack.restore = Some(restore);
                 self.put(stack);
             }
             StackStep::Variables(edit) => {
@@ -217,7 +226,7 @@ impl Run<'_> {
         let mut fallbacks = self.tables.stacks.values().filter_map(|it| it.fallback());
         ensure(
             !fallbacks.any(needs),
-            "an atomic deploy needs it to return its stack: remove it when that deploy has ended",
+            "a deploy needs it to return its stack: remove it when that deploy has ended",
         )
     }
 }

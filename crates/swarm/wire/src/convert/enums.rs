@@ -41,7 +41,7 @@ enumerations! {
     }
     "the cause of a failover or move": model::volume::relocation::Cause, pb::RelocationCause {
         Request = Request, Reboot = Reboot, Undo = Undo, FullDisk = FullDisk, Shutdown = Shutdown, DaemonAway = DaemonAway,
-        Silent = Silent, Broken = Broken,
+        Silent = Silent, Broken = Broken, Drain = Drain, Stack = Stack,
     }
     "the pass of a move": model::volume::moves::Pass, pb::MovePass { First = First, Last = Last }
     "the format of a receiver": model::notify::Format, pb::ReceiverFormat {

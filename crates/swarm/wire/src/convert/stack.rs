@@ -19,19 +19,19 @@ messages! {
     StackVolume = pb::StackVolume { name, origin: Required("the origin of a volume (or it is unknown)"), mounts }
     StackMount = pb::StackMount { service, target, subpath, is_writable }
     StackOptions = pb::StackOptions { protect, spread, backup_every, absolute_volumes, traefik_routes, upload, omit, https, accepted }
-    StackRestore = pb::StackRestore { number, step, at, phase, since, obstacle, is_cancelled, volumes, stopped, began_mixed, warnings, earlier }
+    StackRestore = pb::StackRestore { number, step, user, at, phase, since, obstacle, is_cancelled, volumes, stopped, began_mixed, warnings, earlier }
     RestoredVolume = pb::RestoredVolume { name, source, from, to, copy, bytes, total, is_copied, replaces, is_switched, source_until, replaced_at, is_forced, is_chosen, retired, standby }
     StackRevision = pb::StackRevision {
-        number, index, created_at, user, cause, restores, timeout, outcome, since, failure, services, source: OmitDefault,
+        number, index, created_at, user, cause, restores, timeout, may_return, outcome, since, failure, services, source: OmitDefault,
     }
     StackSource = pb::StackSource { commit, is_dirty, message, record, orphans }
     StackMember = pb::StackMember { spec: SPEC, revision, is_written }
     Handover = pb::Handover { is_leaving, ceded, lent, awaited }
     LentRoute = pb::LentRoute { route: Required("a lent route"), is_serving }
-    StackFailure = pb::StackFailure { service, task, message }
+    StackFailure = pb::StackFailure { service, task, message, obstacle }
     StackChange = pb::StackChange { name, after, step: Required("a change of a stack (or it is unknown)") }
     StackWrite = control::StackWrite { name, after, action: Required("a write of a stack (or it is unknown)") }
-    StackDeploy = control::StackDeploy { remove, services, timeout, source: OmitDefault }
+    StackDeploy = control::StackDeploy { remove, services, timeout, may_return, source: OmitDefault }
     DeployedService = control::DeployedService { version, spec: SPEC }
 }
 
@@ -45,7 +45,7 @@ oneof! {
 oneof! {
     StackStep = pb::stack_change::Step;
     messages {
-        Record = Record(pb::RecordStack) { cause, restores, timeout, source: OmitDefault }
+        Record = Record(pb::RecordStack) { cause, restores, timeout, may_return, source: OmitDefault }
         Judge = Judge(pb::JudgeStack) { outcome, failure }
         Hand = Hand(pb::HandOver) { service, from: OmitDefault, to: OmitDefault }
     }

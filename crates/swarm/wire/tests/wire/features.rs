@@ -27,6 +27,9 @@ fn evidence(feature: Feature) -> &'static str {
         EarlierRestores => "StackRestore.earlier ",
         ChosenCopies => "RestoredVolume.is_chosen ",
         StackSettings => "Stack.settings ",
+        Returns => "StackRevision.may_return ",
+        RestoreUsers => "StackRestore.user ",
+        MoveCauses | LogCopies => "Stack.settings ",
         HostRoutes => "NodeDescription.routes ",
     }
 }

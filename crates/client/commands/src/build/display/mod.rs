@@ -27,6 +27,8 @@ const USUAL_SIZE: (usize, usize) = (24, 80);
 pub(super) struct Display {
     console: Console,
     mode: Progress,
+    /// Whether the lines of a success are erased.
+    is_brief: bool,
     /// The names of the builds.
     names: Vec<String>,
     steps: Vec<Step>,
@@ -54,14 +56,17 @@ pub(super) async fn animate(display: &RefCell<Display>) -> Infallible {
 impl Display {
     pub(super) fn new(console: &Console, mode: Progress, names: Vec<String>) -> Display {
         let console = console.aside(false);
+        let is_brief = mode == Progress::Brief;
         let mode = match mode {
-            Progress::Auto if console.redraws => Progress::Tty,
+            Progress::Auto | Progress::Brief if console.redraws => Progress::Tty,
+            Progress::Brief => Progress::Quiet,
             Progress::Auto => Progress::Plain,
             mode => mode,
         };
         Display {
             console,
             mode,
+            is_brief,
             names,
             steps: Vec::new(),
             indices: HashMap::new(),
@@ -131,6 +136,13 @@ impl Display {
         self.print_pending(true);
         if self.mode == Progress::Tty && (self.drawn > 0 || !self.steps.is_empty()) {
             self.draw(Some(verdict));
+        }
+    }
+
+    /// Erases the lines of a brief display.
+    pub(super) fn clear(&mut self) {
+        if self.is_brief && self.drawn > 0 {
+            self.write(&tty::over(self.drawn, &[], false));
         }
     }
 

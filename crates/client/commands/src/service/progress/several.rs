@@ -1,6 +1,6 @@
 //! Waits for all services of a stack concurrently, with a progress line for each.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use api_types::task::Task;
@@ -24,6 +24,8 @@ const STALE_PATIENCE: Duration = Duration::from_secs(2);
 /// How long a task may fail its health check beyond the time that the check allows. Only one with data
 /// is left running that long. It equals the default timeout of an atomic deploy.
 const UNHEALTHY_PATIENCE: Duration = Duration::from_secs(600);
+/// How long a state must last before it is worth a line in a log.
+const LONG_WAIT: Duration = Duration::from_secs(30);
 /// What to do about a service that exits with 0, and is always restarted.
 const EXIT_CURES: &str = "if it is meant to end, write 'restart: on-failure' or 'mode: replicated-job'; if it should not run, 'replicas: 0' or a profile";
 
@@ -160,10 +162,12 @@ fn lasts(since: &mut Option<Instant>, is_so: bool, patience: Duration) -> bool {
     since.is_some_and(|it| it.elapsed() >= patience)
 }
 
-/// The progress lines of services whose outcome the leader decides.
+/// The progress lines of services whose outcome the leader decides. Without a terminal, only a long wait gets a line.
 pub struct Overview {
     open: Vec<Member>,
     lines: ProgressLines,
+    /// The text of each service, and since when it has had it.
+    texts: BTreeMap<String, (String, Instant)>,
 }
 
 impl Overview {
@@ -175,6 +179,7 @@ impl Overview {
                 .map(|name| Member::new((name, true)))
                 .collect(),
             lines: ProgressLines::default(),
+            texts: BTreeMap::new(),
         }
     }
 
@@ -193,20 +198,21 @@ impl Overview {
                     // The leader reports failures, and may have removed the service because of one.
                     Err(_) => continue,
                 };
-                self.lines.set(&mut session.console, &name, &text)?;
+                let known = self.texts.remove(&name).filter(|it| it.0 == text);
+                let since = known.map_or_else(Instant::now, |it| it.1);
+                if session.console.redraws || since.elapsed() >= LONG_WAIT {
+                    self.lines.set(&mut session.console, &name, &text)?;
+                }
+                self.texts.insert(name, (text, since));
             }
             self.open.retain(|it| !done.contains(&it.watch.wait.name));
             Ok(())
         })
     }
 
-    /// Ends the remaining lines, once the leader has found that all services succeeded.
-    pub fn finish(&mut self, session: &mut Session) -> Result<()> {
-        for Member { watch, .. } in self.open.drain(..) {
-            self.lines
-                .set(&mut session.console, &watch.wait.name, "done")?;
-        }
-        Ok(())
+    /// Erases the lines from a terminal, where the outcome takes their place.
+    pub fn clear(&mut self, session: &mut Session) -> Result<()> {
+        self.lines.clear(&mut session.console)
     }
 }
 

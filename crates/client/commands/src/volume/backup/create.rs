@@ -12,7 +12,6 @@ use client::{Error, Result};
 use console::progress_lines::ProgressLines;
 use console::session::Session;
 use console::wait::poll;
-use notation::reason::released::without_rpc_prefix;
 use notation::units::format_duration;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -172,8 +171,7 @@ pub async fn back_up(session: &mut Session, volumes: &[String], detach: bool) ->
                 }
             }
             Err(Error::Api { message, .. }) => {
-                let why = without_rpc_prefix(&message);
-                failures.push(format!("cannot back up {volume}: {why}"));
+                failures.push(format!("cannot back up {volume}: {message}"));
             }
             Err(error) => return Err(error),
         }

@@ -8,7 +8,7 @@ use model::task::{ContainerDetails, ContainerStatus};
 use std::time::Duration;
 
 const UNHEALTHY: &str =
-    "task: non-zero exit (137): dockerexec: unhealthy container: health check 3/3 failed: no";
+    "task: non-zero exit (137): unhealthy container: health check 3/3 failed: no";
 
 fn starting() -> Fixture {
     let mut fixture = Fixture::new();
@@ -214,7 +214,7 @@ fn an_unhealthy_container_fails_even_with_exit_code_zero() {
     assert_eq!(state, Failed);
     assert_eq!(
         error,
-        "task: dockerexec: unhealthy container: health check 3/3 failed: no"
+        "task: unhealthy container: health check 3/3 failed: no"
     );
 }
 
@@ -273,13 +273,13 @@ fn health_tracking_resumes_after_a_restart_in_each_state() {
     let mut fixture = starting().crash();
     let exit = Exit {
         code: 137,
-        error: "dockerexec: unhealthy container".into(),
+        error: "unhealthy container".into(),
         ..Exit::default()
     };
     fixture.found(vec![("a", Existing::Exited(running("a"), exit))]);
     assert_eq!(
         fixture.status("a").2,
-        "task: non-zero exit (137): dockerexec: unhealthy container"
+        "task: non-zero exit (137): unhealthy container"
     );
 }
 

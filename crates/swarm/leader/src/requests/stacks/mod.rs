@@ -1,4 +1,4 @@
-//! Whole stacks: deploy, roll back, promote, and the return of an atomic deploy. Each is one proposal.
+//! Whole stacks: deploy, roll back, promote, and the return of a deploy. Each is one proposal.
 
 mod draft;
 mod hosts;
@@ -82,6 +82,7 @@ fn record(cause: StackCause, restores: u64) -> StackStep {
         cause,
         restores,
         timeout: None,
+        may_return: false,
         source: StackSource::default(),
     }
 }
@@ -228,9 +229,13 @@ fn deploy(
         ));
     }
     let (view, grant) = (context.view, context.grant);
+    let may_return = plan.may_return
+        && plan.timeout.is_none()
+        && view.has(Feature::Returns)
+        && view.services_in(name).next().is_some();
     let mut draft = match is_empty {
         true => Draft::new(context, name),
-        false => begin(context, stack, plan.timeout.is_some())?,
+        false => begin(context, stack, plan.timeout.is_some() || may_return)?,
     };
     let removed = plan.remove.iter();
     let removed = removed.filter_map(|it| draft.state.service_in(name, it));
@@ -267,6 +272,7 @@ fn deploy(
         cause: StackCause::Deploy,
         restores: 0,
         timeout: plan.timeout,
+        may_return,
         source,
     });
     Ok(draft.changes)
@@ -315,6 +321,7 @@ fn rollback(
         cause: StackCause::Rollback,
         restores: to,
         timeout: None,
+        may_return: false,
         source: StackSource {
             // Today's settings stay with the earlier code.
             record: if code_only { stack.record() } else { "" }.into(),

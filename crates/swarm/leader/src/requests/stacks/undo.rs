@@ -1,4 +1,4 @@
-//! The return of an atomic deploy. It undoes only that deploy's own changes, and only with its user's present rights.
+//! The return of a deploy. It undoes only that deploy's own changes, and only with its user's present rights.
 
 use super::draft::Draft;
 use super::{judge, record};
@@ -114,10 +114,11 @@ fn failure(left: &[Left]) -> Option<StackFailure> {
         service: service.clone(),
         task: None,
         message,
+        obstacle: String::new(),
     })
 }
 
-/// Undoes what the open atomic deploy `failed` has written and removed. Nobody could correct a refusal, so a service that
+/// Undoes what the open deploy `failed` has written and removed. Nobody could correct a refusal, so a service that
 /// cannot go back stays, and the return records that as its failure.
 pub(crate) fn undo(
     context: &mut RequestContext<'_>,

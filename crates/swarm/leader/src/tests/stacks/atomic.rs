@@ -72,7 +72,7 @@ fn the_deadline_returns_to_what_was_found_and_late_writes_are_refused() {
         late.clone(),
         "an atomic deploy by root, is still running",
     );
-    refused(&mut h, removal(&key), "an atomic deploy needs it");
+    refused(&mut h, removal(&key), "a deploy needs it");
     h.update(&db, app("db", "hand")).unwrap();
     h.create(app("extra", "hand"));
     h.advance(LONG - Duration::from_secs(2));
@@ -282,11 +282,7 @@ fn the_network_that_a_return_needs_cannot_be_removed() {
     deploy(&mut h, &[old], &[]);
     atomic(&mut h, &[app("old", "v2"), pending("new")], &[]);
     h.advance(LONG / 2);
-    refused(
-        &mut h,
-        Write::RemoveNetwork(network),
-        "an atomic deploy needs it",
-    );
+    refused(&mut h, Write::RemoveNetwork(network), "a deploy needs it");
 }
 
 #[test]

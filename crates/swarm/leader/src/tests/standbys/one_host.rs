@@ -91,6 +91,7 @@ impl Swarm {
             name: "shop".into(),
             after: store.stack("shop").map_or(0, |it| it.number()),
             action: StackAction::Deploy(StackDeploy {
+                may_return: false,
                 source: Default::default(),
                 remove: Vec::new(),
                 services: services.collect(),
@@ -344,6 +345,22 @@ fn an_existing_stack_stays_until_it_is_gathered() {
     assert_eq!(s.move_to("uploads", "b"), "uploads");
     assert_eq!(s.hosts(ALL), "b b b b");
     assert!(s.groups().starts_with("data+uploads:b"), "{}", s.groups());
+}
+
+#[test]
+fn the_history_tells_a_request_from_a_drain_and_from_a_volume_that_follows_its_stack() {
+    let mut h = crate::tests::routing::newest(&["a", "b", "c"]);
+    h.set_volume_claims(true).unwrap();
+    let mut s = Swarm::around(h, "".into());
+    s.stack(&Vec::from_iter(shop().into_iter().map(spread)));
+    s.stack(&shop());
+    s.move_to("uploads", "b");
+    s.move_to("uploads", "c");
+    assert_eq!(s.h.ask_move("uploads", Some("a")), "");
+    s.h.set_availability("c", model::Availability::Drain);
+    s.finish_moves("a");
+    let causes = Vec::from_iter(s.h.store.relocations().map(|it| it.cause.name()));
+    assert_eq!(causes, ["stack", "request", "request", "drain", "drain"]);
 }
 
 #[test]

@@ -465,6 +465,7 @@ pub(super) mod tests {
                     name: "shop".into(),
                     after: 0,
                     step: StackStep::Record {
+                        may_return: false,
                         source: Default::default(),
                         cause: StackCause::Deploy,
                         restores: 0,

@@ -38,11 +38,15 @@ fn verdict() -> BoxedStrategy<(StackOutcome, Option<StackFailure>)> {
         Superseded,
         Unpromoted,
     ];
-    let failure = (text(), of(id()), text()).prop_map(|(service, task, message)| StackFailure {
-        service,
-        task,
-        message,
-    });
+    let failure =
+        (text(), of(id()), [text(), text()]).prop_map(|(service, task, [message, obstacle])| {
+            StackFailure {
+                obstacle,
+                service,
+                task,
+                message,
+            }
+        });
     (select(outcomes), of(failure)).boxed()
 }
 
@@ -73,6 +77,7 @@ pub fn stack() -> BoxedStrategy<Arc<Stack>> {
                 user: it.3,
                 cause: it.4,
                 timeout: it.5,
+                may_return: it.0[2] % 2 == 1,
                 outcome: it.6.0,
                 failure: it.6.1,
                 services: it.7,
@@ -225,6 +230,7 @@ fn restore() -> BoxedStrategy<Box<model::stack::StackRestore>> {
                     at,
                     phase,
                     since,
+                    user: stopped.concat(),
                     obstacle,
                     is_cancelled,
                     earlier: volumes
@@ -261,6 +267,7 @@ pub fn change() -> BoxedStrategy<Box<StackChange>> {
             cause,
             restores,
             timeout,
+            may_return: restores % 2 == 1,
             source,
         },
     );
@@ -290,6 +297,7 @@ pub fn write() -> BoxedStrategy<StackWrite> {
     });
     let plan = (texts(), vec(sent, 0..2), of(nanos()), source()).prop_map(
         |(remove, services, timeout, source)| StackDeploy {
+            may_return: remove.is_empty(),
             remove,
             services,
             timeout,

@@ -17,7 +17,7 @@ fn duration() -> impl Strategy<Value = Duration> {
 fn cause() -> impl Strategy<Value = Cause> {
     use Cause::*;
     select(vec![
-        Request, Reboot, Undo, FullDisk, Shutdown, DaemonAway, Silent, Broken,
+        Request, Reboot, Undo, FullDisk, Shutdown, DaemonAway, Silent, Broken, Drain, Stack,
     ])
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::service::ServiceSpec;
 use api_types::stack_record::{RecordedMount, StackRecord};
 use notation::stack_volumes::Origin;
 
@@ -38,6 +39,8 @@ struct Sides<'a> {
     after: Vec<Use>,
     /// The mounts of the services that the deploy leaves alone.
     staying: Vec<Use>,
+    /// The names of the services whose image the files change.
+    new_images: BTreeSet<String>,
 }
 
 fn unmounted(volume: &str) -> Use {
@@ -224,7 +227,13 @@ impl<'a> Sides<'a> {
                 }));
             }
         }
+        let has_new_image = |spec: &&ServiceSpec| {
+            let old = work.deployed(spec);
+            old.is_some_and(|it| it.labels.get(IMAGE) != spec.labels.get(IMAGE))
+        };
+        let changed = stack.services.iter().filter(has_new_image);
         Sides {
+            new_images: changed.map(|it| it.name.clone()).collect(),
             work,
             before,
             running,
@@ -400,6 +409,11 @@ impl<'a> Sides<'a> {
             None if to.volume().is_some() => format!("copy it to {}, and {confirm}", described(to)),
             None => "mount a named volume there".into(),
         };
+        let mut remedies = vec![remedy];
+        if self.new_images.contains(&new.service) {
+            remedies[0].insert_str(0, "if the new image can read those files, ");
+            remedies.insert(0, "a database's next major version needs a dump: follow the guide \"Upgrade PostgreSQL\", docs/guides/upgrade-postgresql.md".into());
+        }
         let is_inside = replacements.len() == 1 && replacements[0].from != old.part;
         // If the directory is missing, the service was meant to find all of the old volume there.
         let whole = Replacement {
@@ -417,7 +431,7 @@ impl<'a> Sides<'a> {
                 new.target,
                 listed(sources)
             ),
-            remedies: vec![remedy],
+            remedies,
             names,
             unless_empty: (is_inside && self.running().contains(old))
                 .then(|| (old.service.clone(), new.target.clone())),

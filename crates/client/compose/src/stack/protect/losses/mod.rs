@@ -41,7 +41,7 @@ pub struct Loss {
     pub unless_empty: Option<(String, String)>,
     /// The loss to report instead, if the service has no file there.
     pub otherwise: Option<Box<Loss>>,
-    /// The services that the first remedy stops.
+    /// The services that the last remedy stops.
     stops: Vec<String>,
 }
 
@@ -63,13 +63,13 @@ impl Loss {
         }
     }
 
-    /// Adds `--accept` for `harmless` to the first remedy, if that stops its service. `harmless` is not a loss because the
+    /// Adds `--accept` for `harmless` to the last remedy, if that stops its service. `harmless` is not a loss because the
     /// service has no file at its path, but the next deploy cannot check that in a stopped service.
     pub fn also_accept(&mut self, harmless: &Loss) {
         let Some((service, path)) = &harmless.unless_empty else {
             return;
         };
-        if let (true, [remedy, ..], [name, ..]) = (
+        if let (true, [.., remedy], [name, ..]) = (
             self.stops.contains(service),
             &mut self.remedies[..],
             &harmless.names[..],
