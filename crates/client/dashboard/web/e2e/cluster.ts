@@ -10,6 +10,8 @@ import { promisify } from "node:util";
 const [binary = "", directory = ""] = process.argv.slice(2);
 
 export const MANAGERS = ["m1", "m2", "m3"];
+/** A directory that all hosts have. */
+export const BACKUPS = `${directory}/backups`;
 export const IMAGE = "starling-test:1";
 /** Milliseconds after which a condition has failed, even on a busy machine. */
 export const DEADLINE = 60_000;

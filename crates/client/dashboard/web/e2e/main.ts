@@ -5,6 +5,7 @@ import type { Page } from "playwright-core";
 import { TOKEN_KEY } from "../src/api/http.ts";
 import { ATTEMPT, HOSTILE, act, browser, button, counts, go, inspect, open, region, shows, step } from "./browser.ts";
 import { IMAGE, MANAGERS, addUser, at, daemon, eventually, serve, starling } from "./cluster.ts";
+import { protectedStack } from "./protected.ts";
 import { releases } from "./stacks.ts";
 
 const NEW_IMAGE = "starling-test:2";
@@ -35,13 +36,13 @@ async function populate() {
   await starling("notify add --name team --after 1s http://127.0.0.1:9/hook");
 }
 
-async function firstPage(page: Page) {
+async function firstPage(page: Page, lastBackup: RegExp) {
   const problems = region(page, "Problems").getByRole("listitem");
   await shows(problems, "w1 is down");
   await shows(problems, /picky has 0 of 1.*no suitable node/);
   await shows(problems.filter({ hasText: "broken has 0 of 1" }), HOSTILE);
   await shows(region(page, "Quorum"), "3 of 3");
-  await shows(region(page, "Last backup of the state"), "Never");
+  await shows(region(page, "Last backup of the state"), lastBackup);
   await inspect(page, "overview");
 }
 
@@ -216,7 +217,7 @@ async function viewer() {
   // The command ends if the manager cannot confirm the user.
   const page = await open(await eventually(() => serve(["--context", "ann"]).address()));
   await shows(page.getByRole("group", { name: "Session" }), "ann · viewer");
-  await firstPage(page);
+  await firstPage(page, /just now|ago/);
   await doctor(page);
   for (const [path, text] of [
     ["services/web/history", "Revision 2"],
@@ -278,7 +279,7 @@ async function lostLeader() {
 await step("a cluster with problems", populate);
 const server = serve(at("m1"));
 const page = await open(await server.address());
-await step("the first page says what is wrong, and why", () => firstPage(page));
+await step("the first page says what is wrong, and why", () => firstPage(page, /Never/));
 await step("a daemon without the list of problems", () => olderDaemon(page));
 await step("every page opens, and hostile text stays text", () => everyPage(page));
 await step("the keyboard, and an address with a search", () => keyboard(page));
@@ -289,6 +290,7 @@ await step("actions with their dry runs, seen live in a second browser", async (
   await update(page, map);
   await map.close();
 });
+await protectedStack();
 await step("a drain, and a slot that waits for its volume", () => drain(page));
 await step("a route, and the renewal of its certificate", () => routes(page));
 await page.close();

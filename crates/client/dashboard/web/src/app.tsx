@@ -12,7 +12,8 @@ import { Events } from "./pages/events.tsx";
 import { ClusterMap } from "./pages/map.tsx";
 import { NodePage, Nodes } from "./pages/nodes.tsx";
 import { Overview } from "./pages/overview.tsx";
-import { Networks, Secrets, Volumes } from "./pages/resources.tsx";
+import { Networks, Secrets } from "./pages/resources.tsx";
+import { Volumes } from "./pages/volumes.tsx";
 import { Routes } from "./pages/routes/page.tsx";
 import { ServicePage } from "./pages/service/page.tsx";
 import { Jobs, Services } from "./pages/services.tsx";
@@ -20,6 +21,7 @@ import { StackPage, Stacks } from "./pages/stacks.tsx";
 import { cluster, followCluster, outage } from "./state/cluster.ts";
 import { useAbortable } from "./state/hooks.ts";
 import { FollowProblems } from "./state/problems.ts";
+import { FollowRefusals } from "./state/refusals.ts";
 import { route } from "./state/route.ts";
 import { signInError, signIns } from "./state/session.ts";
 
@@ -133,6 +135,7 @@ function Shell() {
         )}
       </main>
       <FollowProblems />
+      <FollowRefusals />
       <Finder />
       <Actions />
     </div>

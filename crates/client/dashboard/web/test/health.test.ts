@@ -64,7 +64,7 @@ test("a job counts only its current run", () => {
   const earlier = task("job", 1, "w1", "complete/complete", undefined, run(1));
   assert.equal(health(job, earlier, task("job", 1, "w1", "running/complete", undefined, run(2))), "Running 0/1");
   assert.equal(health(job, earlier, task("job", 1, "w1", "complete/complete", undefined, run(2))), "Succeeded 1/1");
-  assert.equal(health(job, earlier, task("job", 1, "w1", "failed/shutdown", "exit 3", run(2))), "Failed 0/1 job.1 failed: exit 3");
+  assert.equal(health(job, earlier, task("job", 1, "w1", "failed/shutdown", "exit 3", run(2))), "Failed 0/1 job.2 failed: exit 3");
 });
 
 test("an unready task is shown as such, and does not count as ready", () => {

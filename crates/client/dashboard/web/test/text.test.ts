@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { bytes, relative, shortImage } from "../src/model/format.ts";
 import { href, parseRoute } from "../src/model/route.ts";
 import { matcher } from "../src/model/search.ts";
+import { wordsOf } from "../src/model/words.ts";
 
 test("an address keeps any name and any search", () => {
   const route = { path: ["services", "a/b?#% ü"], query: { q: "x&y=? #+" } };
@@ -13,6 +14,19 @@ test("an address keeps any name and any search", () => {
 
 test("a search needs every word, and none with a minus", () => {
   assert.deepEqual(["GET /cart 500", "GET /health 500", "GET /cart 200"].filter(matcher(" get 500 -health")), ["GET /cart 500"]);
+});
+
+test("a search finds flags and phrases", () => {
+  const lines = ["run --verbose", "run -v now", "now run"];
+  assert.deepEqual(
+    ["--verbose", '"-v now"', '-"now run"'].map((it) => lines.filter(matcher(it)).length),
+    [1, 1, 2],
+  );
+});
+
+test("a command has the words that a shell would give it", () => {
+  assert.deepEqual(wordsOf(String.raw` sh -c "echo \"a\"  b" 'c\d'e\ f "" `), ["sh", "-c", 'echo "a"  b', "c\\de f", ""]);
+  assert.deepEqual(['sh -c "echo', "it's", " "].map(wordsOf), [undefined, undefined, undefined]);
 });
 
 test("amounts, times and images are short", () => {

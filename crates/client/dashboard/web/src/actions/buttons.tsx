@@ -1,19 +1,31 @@
-// The actions on services, stacks and nodes. A role that may not use one does not see its button.
+// The actions on services, stacks and nodes. A user who may not use one does not see its button.
+import type { StackHistory, StackRestore } from "../api/stacks.ts";
 import type { Parent } from "../components/basics.tsx";
 import type { Host, ShownService } from "../model/cluster.ts";
 import { shortImage } from "../model/format.ts";
 import { isJob, replicasOf } from "../model/health.ts";
 import type { Right } from "../model/roles.ts";
 import { force, scale } from "../model/specs.ts";
+import { changedSince, isOfRelease } from "../model/stacks.ts";
 import { outage } from "../state/cluster.ts";
+import { useHistory } from "../state/history.ts";
+import { useAllowed } from "../state/refusals.ts";
 import { useRight } from "../state/session.ts";
 import { changeImage, promote, rollBack, setAvailability, update } from "./changes.ts";
 import { type Action, openAction } from "./dialog.tsx";
-import { promoteStack, rollBackStack } from "./stacks.ts";
+import { promoteStack, rollBackStack, undoRestore } from "./stacks.ts";
 
-function Button({ right, action, primary, children }: Parent & { right: Right; action: Action; primary?: boolean }) {
-  const isCutOff = Boolean(outage.use());
-  if (!useRight(right)) return null;
+interface ButtonProps extends Parent {
+  right: Right;
+  /** The names of the services that the action changes. */
+  of?: string[];
+  action: Action;
+  primary?: boolean;
+}
+
+function Button({ right, of, action, primary, children }: ButtonProps) {
+  const [isCutOff, hasRight, { isAllowed }] = [Boolean(outage.use()), useRight(right), useAllowed("Change", of ?? [])];
+  if (!hasRight || (of && !isAllowed)) return null;
   return (
     <button class={primary ? "button primary" : "button"} disabled={isCutOff} onClick={() => openAction.set(action)}>
       {children}
@@ -78,21 +90,34 @@ export function RollBack({ service: { id, name }, revision }: { service: ShownSe
     preview: () => rollBack(id, revision),
   };
   return (
-    <Button right="deploy" action={action}>
+    <Button right="deploy" of={[name]} action={action}>
       {revision ? `Roll back to ${revision}` : "Roll back"}
     </Button>
   );
 }
 
-/** The decisions that an update can wait for. */
+/** The decisions that an update can wait for. If a deploy has begun it, they concern the whole stack. */
 export function UpdateActions({ service: shown }: { service: ShownService }) {
   const { id, name, service } = shown;
   const promotion = { title: `Promote ${name}`, description: "Continues the update beyond its canaries.", preview: () => promote(id) };
+  const { value: history, error } = useHistory(shown.stack, [shown]);
+  if (shown.stack && !history && !error) return null;
+  if (history && isOfRelease(history, shown))
+    return (
+      <>
+        {history.RollbackTo > 0 && (
+          <RollBackStack name={shown.stack} history={history} to={history.RollbackTo}>
+            Roll back {shown.stack}
+          </RollBackStack>
+        )}
+        {service.Starling?.Canary === "healthy" && <PromoteStack name={shown.stack} of={[name]} />}
+      </>
+    );
   return (
     <>
       {service.PreviousSpec && <RollBack service={shown} />}
       {service.Starling?.Canary === "healthy" && (
-        <Button right="deploy" action={promotion} primary>
+        <Button right="deploy" of={[name]} action={promotion} primary>
           Promote
         </Button>
       )}
@@ -101,18 +126,18 @@ export function UpdateActions({ service: shown }: { service: ShownService }) {
 }
 
 export function ServiceActions({ service }: { service: ShownService }) {
-  const replicas = replicasOf(service.service);
+  const [replicas, of] = [replicasOf(service.service), [service.name]];
   return (
     <>
       {replicas !== undefined && (
-        <Button right="deploy" action={scaling(service, replicas)}>
+        <Button right="deploy" of={of} action={scaling(service, replicas)}>
           Scale
         </Button>
       )}
-      <Button right="deploy" action={imageChange(service)}>
+      <Button right="deploy" of={of} action={imageChange(service)}>
         Change image
       </Button>
-      <Button right="deploy" action={forcing(service)}>
+      <Button right="deploy" of={of} action={forcing(service)}>
         {isJob(service.service) ? "Run now" : "Force update"}
       </Button>
       <UpdateActions service={service} />
@@ -120,35 +145,49 @@ export function ServiceActions({ service }: { service: ShownService }) {
   );
 }
 
-export function RollBackStack({ name, to, children }: Parent & { name: string; to: number }) {
+export function RollBackStack({ name, history, to, children }: Parent & { name: string; history: StackHistory; to: number }) {
   const action = {
     title: `Roll back ${name} to revision ${to}`,
     description: "Returns all services of the stack together, and records that as a new revision.",
     preview: () => rollBackStack(name, to),
   };
   return (
-    <Button right="deploy" action={action}>
+    <Button right="deploy" of={changedSince(history, to)} action={action}>
       {children}
     </Button>
   );
 }
 
-export function PromoteStack({ name }: { name: string }) {
+export function PromoteStack({ name, of }: { name: string; of: string[] }) {
   const action = {
     title: `Promote ${name}`,
     description: "Continues all updates of the stack beyond their canaries.",
     preview: () => promoteStack(name),
   };
   return (
-    <Button right="deploy" action={action} primary>
+    <Button right="deploy" of={of} action={action} primary>
       Promote all
+    </Button>
+  );
+}
+
+export function UndoRestore({ name, restore }: { name: string; restore: StackRestore }) {
+  const action = {
+    title: `Undo the restore of ${name}`,
+    description: "Stops the services of its volumes, gives those their former data, and starts the services again.",
+    preview: () => undoRestore(name, restore.Number),
+  };
+  return (
+    <Button right="administer" action={action}>
+      Undo restore
     </Button>
   );
 }
 
 const draining = ({ id, name }: Host): Action => ({
   title: `Drain ${name}`,
-  description: "Moves all tasks off the node and keeps new ones away. A task with a claimed volume stops and waits for the node.",
+  description:
+    "Moves all tasks off the node and keeps new ones away. Volumes with a standby move along. A task with another volume stops and waits for the node.",
   fields: (
     <>
       <Field label="Order">

@@ -2,7 +2,7 @@ import type { PlannedTask } from "../api/types.ts";
 import { Badge, Notice } from "../components/basics.tsx";
 import { Diff } from "../components/diff.tsx";
 import { StackChanges } from "../components/stack-changes.tsx";
-import { capital, count } from "../model/format.ts";
+import { count } from "../model/format.ts";
 import type { Tone } from "../model/tasks.ts";
 import { cluster } from "../state/cluster.ts";
 import type { Preview } from "./changes.ts";
@@ -30,11 +30,11 @@ export function DryRunView({ preview: { dryRun, services } }: { preview: Preview
   ];
   const totals = { start: dryRun.Start.length, replace: dryRun.Replace.length, stop: dryRun.Stop.length };
   const summary = Object.entries(totals).flatMap(([verb, tasks]) => (tasks > 0 ? `${tasks} to ${verb}` : []));
+  if (dryRun.Unchanged !== undefined) summary.push(`${count(dryRun.Unchanged, "task")} unchanged`);
   return (
     <section class="dry-run" aria-label="Dry run">
       <p>
-        <strong>Dry run</strong>{" "}
-        <span class="muted">{[...summary, `${count(dryRun.Unchanged, "task")} unchanged`].join(", ")}. Nothing has changed yet.</span>
+        <strong>Dry run</strong> <span class="muted">{summary.length > 0 && `${summary.join(", ")}. `}Nothing has changed yet.</span>
       </p>
       {(dryRun.Fails || dryRun.Unplaced.length > 0) && (
         <Notice tone="bad">
@@ -42,7 +42,7 @@ export function DryRunView({ preview: { dryRun, services } }: { preview: Preview
         </Notice>
       )}
       {dryRun.Notes.map((note) => (
-        <Notice tone="idle">{capital(note)}</Notice>
+        <Notice tone="idle">{note}</Notice>
       ))}
       {services && <StackChanges services={services} />}
       {dryRun.Diff.length > 0 && <Diff differences={dryRun.Diff} />}

@@ -146,6 +146,8 @@ export interface Claim {
   Host: string;
   Status: string;
   Service: string;
+  /** Those that mount it. */
+  Services?: string[];
   Local: boolean;
   Move?: { To: string; Phase: string; Error?: string };
   Backups?: VolumeBackups;
@@ -156,7 +158,25 @@ export interface Claim {
 export interface VolumeList {
   Volumes: { Name: string; Driver: string; Labels: Labels | null }[] | null;
   Warnings: string[] | null;
-  Starling?: { Claims: Claim[] };
+  Starling?: { Claims: Claim[]; Copies?: VolumeCopy[] };
+}
+
+export interface VolumeCopy {
+  Name: string;
+  Volume: string;
+  /** `claimed`, `retired`, `released` or `unclaimed`. */
+  State: string;
+  NodeID: string;
+  Host: string;
+  Local: boolean;
+  /** Negative until the node has measured it. */
+  Size: number;
+}
+
+export interface ServiceRefusals {
+  Service: string;
+  Change?: string;
+  Exec?: string;
 }
 
 export interface ClusterEvent {
@@ -195,7 +215,7 @@ export interface DryRun {
   Stop: PlannedTask[];
   Replace: { Old: PlannedTask; NewNodeID?: string }[];
   Unplaced: (PlannedTask & { Reason: string })[];
-  Unchanged: number;
+  Unchanged?: number;
   Notes: string[];
   Fails?: boolean;
 }
@@ -230,7 +250,8 @@ export interface Diagnosis {
 
 export interface HostLoss {
   NodeID: string;
-  Effects: { NeedsPerson: boolean; Summary: string; Reason: string; Remedy?: string }[];
+  Host: string;
+  Effects: { Kind: string; Stack?: string; NeedsPerson: boolean; Summary: string; Reason: string; Remedy?: string }[];
   Omitted?: number;
 }
 

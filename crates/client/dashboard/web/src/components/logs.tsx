@@ -3,10 +3,11 @@ import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import type { ApiError } from "../api/http.ts";
 import { persist, stream } from "../api/socket.ts";
 import type { ShownService } from "../model/cluster.ts";
-import { clock, hash } from "../model/format.ts";
-import { LogBuffer, MOST_LINES, type NumberedLine, logReader } from "../model/logs.ts";
+import { clock, count, hash } from "../model/format.ts";
+import { LogBuffer, MOST_LINES, type LogLine, type NumberedLine, logReader } from "../model/logs.ts";
 import { matcher } from "../model/search.ts";
 import { throttled, useAbortable } from "../state/hooks.ts";
+import { type LogSearch, useLogSearch } from "../state/log-search.ts";
 import { route, setQuery } from "../state/route.ts";
 import { Notice } from "./basics.tsx";
 import { Search, Toggle } from "./page.tsx";
@@ -57,7 +58,7 @@ function useLogs(services: ShownService[], task: string | undefined) {
     },
     [JSON.stringify(sources)],
   );
-  return { lines, error: Object.values(errors).find(Boolean) };
+  return { sources, tail, lines, error: Object.values(errors).find(Boolean) };
 }
 
 const Line = ({ line, name }: { line: NumberedLine; name: string }) =>
@@ -74,6 +75,12 @@ const Line = ({ line, name }: { line: NumberedLine; name: string }) =>
     [line, name],
   );
 
+function extentOf({ read, matched, isDone }: LogSearch): string {
+  if (!isDone) return `Searching: ${count(read, "line")} so far`;
+  const shown = matched > MOST_LINES ? `; the newest ${MOST_LINES.toLocaleString("en")} are shown` : "";
+  return `${matched.toLocaleString("en")} of all ${count(read, "line")} that the hosts keep${shown}`;
+}
+
 /** The most tasks in a menu. The list of tasks links to the others. */
 export const MOST_CHOICES = 200;
 
@@ -81,16 +88,21 @@ export function Logs({ services }: { services: ShownService[] }) {
   const { q, stderr, task: chosen } = route.use().query;
   const only = services.length === 1 ? services[0] : undefined;
   const task = only && chosen;
-  const { lines: live, error } = useLogs(services.slice(0, MOST_SERVICES), task);
+  const { sources, tail, lines: recent, error } = useLogs(services.slice(0, MOST_SERVICES), task);
   const [paused, setPaused] = useState<NumberedLine[]>();
+  const [showsAll, setShowsAll] = useState(false);
   const [length, setLength] = useState(WINDOW);
   const view = useRef<HTMLDivElement>(null);
 
   const known = useMemo(() => new Map(services.flatMap((service) => service.tasks).map((it) => [it.id, it.name])), [services]);
-  const nameOf = (line: NumberedLine) => known.get(line.task) ?? (line.task.slice(0, 8) || "starling");
+  const nameOf = (line: LogLine) => known.get(line.task) ?? (line.task.slice(0, 8) || "starling");
+  const hasWords = matcher(q);
+  const matches = (line: LogLine) => (!stderr || line.isError) && (!q || hasWords(`${nameOf(line)} ${line.text}`));
+  const search = useLogSearch(sources, q || stderr || showsAll ? `${stderr ?? ""} ${q ?? ""}` : undefined, matches);
+  const isLater = (line: LogLine) => line.task && line.time > (search?.ends.get(line.task) ?? "");
+  const live = search ? [...search.lines, ...(search.isDone ? (recent ?? []).filter(isLater) : [])] : recent;
   const lines = paused ?? live;
-  const matches = matcher(q);
-  const found = (lines ?? []).filter((line) => (!stderr || line.isError) && (!q || matches(`${nameOf(line)} ${line.text}`)));
+  const found = (lines ?? []).filter(matches);
 
   const shown = found.slice(-length);
   const nameWidth = shown.reduce((most, line) => Math.max(most, nameOf(line).length), 0);
@@ -122,14 +134,19 @@ export function Logs({ services }: { services: ShownService[] }) {
           </select>
         )}
         <Toggle name="stderr">Only stderr</Toggle>
-        <span class="muted end wide">
-          {found.length.toLocaleString("en")} lines{lines?.length === MOST_LINES && " of the newest"}
+        <span class="muted end" role="status" aria-label="Extent">
+          {search ? extentOf(search) : `${count(found.length, "line")}, from the last ${tail} of each task on`}
         </span>
         <button class={paused ? "button primary" : "button"} onClick={() => (paused ? resume() : setPaused(live))}>
           {paused ? "Resume" : "Pause"}
         </button>
       </div>
       {services.length > MOST_SERVICES && <Notice tone="warn">These are the logs of the first {MOST_SERVICES} services.</Notice>}
+      {search?.gaps.map((gap) => (
+        <Notice tone="warn" title="Lines may be missing.">
+          {gap}
+        </Notice>
+      ))}
       {error && (
         <Notice tone="warn" title="The logs are interrupted.">
           {error.message}
@@ -156,12 +173,23 @@ export function Logs({ services }: { services: ShownService[] }) {
             Show earlier lines
           </button>
         )}
+        {found.length <= length && found.length >= tail && !search && (
+          <button
+            class="button"
+            onClick={() => {
+              setPaused(undefined);
+              setShowsAll(true);
+            }}
+          >
+            Load all lines that the hosts keep
+          </button>
+        )}
         {shown.map((line) => (
           <Line key={line.number} line={line} name={nameOf(line)} />
         ))}
         {!lines && !error && <Loading />}
-        {lines && found.length === 0 && (
-          <Empty icon="events" title={lines.length > 0 ? "No lines match" : "No output yet"}>
+        {lines && found.length === 0 && search?.isDone !== false && (
+          <Empty icon="events" title={search?.read ? "No lines match" : "No output yet"}>
             New lines appear as they are written.
           </Empty>
         )}

@@ -5,8 +5,9 @@ import type { ShownTask } from "../model/health.ts";
 import { SEVERITY } from "../model/problems.ts";
 import { href } from "../model/route.ts";
 import { PHASES } from "../model/tasks.ts";
+import { useAllowed } from "../state/refusals.ts";
 import { useRight } from "../state/session.ts";
-import { Badge, Dash, ImageName, Time } from "./basics.tsx";
+import { Badge, Dash, ImageName, type Parent, Time } from "./basics.tsx";
 import { Table } from "./table.tsx";
 
 export const taskText = (task: ShownTask) => [task.name, task.id, task.host, PHASES[task.phase].label, task.state, task.image, task.error];
@@ -15,6 +16,9 @@ function statusOf({ phase, state }: ShownTask) {
   const isExact = phase === "starting" || phase === "failed";
   return isExact ? { ...PHASES[phase], label: capital(state) } : PHASES[phase];
 }
+
+const IfMayExec = ({ task, children }: Parent & { task: ShownTask }) =>
+  useAllowed("Exec", [task.serviceName]).isAllowed ? <>{children}</> : null;
 
 export function TaskTable({
   tasks,
@@ -27,7 +31,7 @@ export function TaskTable({
   controls?: ComponentChildren;
   ofNode?: boolean;
 }) {
-  const [mayInspect, mayDeploy] = [useRight("inspect"), useRight("deploy")];
+  const mayInspect = useRight("inspect");
   const link = (task: ShownTask, tab: string) => (
     <a href={href(["services", task.serviceName, tab], { task: task.id })} aria-label={`${capital(tab)} of ${task.name}`}>
       {capital(tab)}
@@ -81,7 +85,8 @@ export function TaskTable({
           class: "wide links",
           cell: (task) => (
             <>
-              {mayInspect && task.container && link(task, "logs")} {mayDeploy && isServing(task) && link(task, "terminal")}
+              {mayInspect && task.container && link(task, "logs")}{" "}
+              {isServing(task) && <IfMayExec task={task}>{link(task, "terminal")}</IfMayExec>}
             </>
           ),
         },

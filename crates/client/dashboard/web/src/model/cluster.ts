@@ -1,7 +1,7 @@
 // The objects of the cluster, joined and ordered for the pages.
 import type { Labels, Node, Service } from "../api/types.ts";
 import { byName } from "./format.ts";
-import { type Health, type ShownTask, healthOf, isUpdating, replicasOf } from "./health.ts";
+import { type Health, type ShownTask, healthOf, isJob, isUpdating, replicasOf } from "./health.ts";
 import { hostname } from "./nodes.ts";
 import { type Task, hasEnded, phaseOf, templateOf } from "./tasks.ts";
 
@@ -57,6 +57,8 @@ const takesTasks = (node?: Node) => node?.Status.State === "ready" && node.Spec.
 function show(service: Service, own: Task[], nodes: Objects["nodes"]): ShownService {
   const { Name: name, Labels: labels, TaskTemplate: spec } = service.Spec;
   const isGlobal = replicasOf(service) === undefined;
+  // The API numbers the slots of a job from 0, but their tasks are named from 1.
+  const firstSlot = Number(isJob(service));
   const template = isUpdating(service) ? templateOf(spec) : undefined;
   // An image that was built again under its name leaves the template as it was. A rollback keeps tasks that are older than it.
   const begun = service.UpdateStatus?.State?.startsWith("rollback") ? 0 : Date.parse(service.UpdateStatus?.StartedAt ?? "");
@@ -66,7 +68,7 @@ function show(service: Service, own: Task[], nodes: Objects["nodes"]): ShownServ
     const isOutdated = template !== undefined && (task.template !== template || task.created < begun);
     const [phase, known] = [phaseOf(task, node?.Status.State, isOutdated), shownTasks.get(task)];
     if (known?.phase === phase && known.host === host && known.serviceName === name) return known;
-    const shown = { ...task, host, phase, serviceName: name, name: `${name}.${isGlobal ? host : task.slot}` };
+    const shown = { ...task, host, phase, serviceName: name, name: `${name}.${isGlobal ? host : task.slot + firstSlot}` };
     shownTasks.set(task, shown);
     return shown;
   });

@@ -1,7 +1,7 @@
 import type { ClusterEvent } from "../api/types.ts";
 import { shortImage } from "./format.ts";
 import { href } from "./route.ts";
-import { outcomeOf } from "./stacks.ts";
+import { outcomeOf, phaseOf } from "./stacks.ts";
 import type { Tone } from "./tasks.ts";
 
 export const EVENT_TYPES = ["stack", "service", "task", "node", "network", "secret", "config", "volume"];
@@ -21,7 +21,15 @@ export interface ShownEvent {
 const UPDATES: Record<string, string> = { updating: "update started", paused: "update paused", completed: "update completed" };
 /** The other states are steps of each task's start, and would bury the events that matter. */
 const TASK_STATES = ["running", "complete", "shutdown", "failed", "rejected", "orphaned"];
-const VERBS: Record<string, string> = { create: "created", update: "updated", remove: "removed", destroy: "removed" };
+const VERBS: Record<string, string> = {
+  create: "created",
+  update: "updated",
+  remove: "removed",
+  destroy: "removed",
+  variables: "variables changed",
+};
+
+const isOldCopy = (volume: string) => volume.includes(".retired-");
 
 function toneOf(states: (string | undefined)[]): Tone {
   const has = (...names: string[]) => states.some((state) => state && names.includes(state));
@@ -55,9 +63,10 @@ export function describe(event: ClusterEvent): ShownEvent {
     const values = [attributes[`${field}.old`], value].flatMap((it) => (it ? (field === "image" ? shortImage(it) : it) : []));
     return `${field} ${values.join(" → ")}`;
   });
-  const outcome = type === "stack" && action !== "remove" ? outcomeOf(attributes.outcome ?? "") : undefined;
+  const outcome = type === "stack" && action !== "remove" && attributes.outcome ? outcomeOf(attributes.outcome) : undefined;
   if (outcome) changes.push(`revision ${attributes.revision ?? ""}: ${outcome.label.toLowerCase()}`);
-  const what = (outcome || action === "update") && changes.length > 0 ? changes.join(", ") : (VERBS[action] ?? action);
+  const step = attributes.phase && `${action === "undo" ? "undo of a restore" : action} ${phaseOf(attributes.phase)}`;
+  const what = (outcome || action === "update") && changes.length > 0 ? changes.join(", ") : (step ?? VERBS[action] ?? action);
   const service = type === "service" ? attributes.name : attributes["service.name"];
   const link = type === "node" || type === "stack" ? href([`${type}s`, actor.ID]) : service ? href(["services", service]) : undefined;
   return {
@@ -65,9 +74,14 @@ export function describe(event: ClusterEvent): ShownEvent {
     time: event.timeNano / 1e6,
     type,
     name: (attributes.name || actor.ID).replace(`.${actor.ID}`, ""),
-    summary: attributes.error && action !== "remove" ? `${what}: ${attributes.error}` : what,
+    summary:
+      what === "removed" && type === "volume" && isOldCopy(actor.ID)
+        ? "removed: it was an old or a temporary copy"
+        : attributes.error && action !== "remove"
+          ? `${what}: ${attributes.error}`
+          : what,
     user: attributes.user ?? "",
-    tone: outcome?.tone ?? toneOf([attributes["state.new"], attributes["updatestate.new"]]),
+    tone: outcome?.tone ?? toneOf([attributes["state.new"], attributes["updatestate.new"], attributes.phase]),
     link: action === "remove" ? undefined : link,
   };
 }

@@ -73,6 +73,12 @@ export class LogBuffer {
     };
   }
 
+  /** Adds a line that no other stream brings. */
+  add(line: LogLine) {
+    this.lines.push({ ...line, number: -++this.added });
+    if (this.lines.length >= 2 * MOST_LINES) this.read();
+  }
+
   read(): NumberedLine[] {
     this.lines = this.lines.sort((a, b) => (a.time < b.time ? -1 : Number(a.time > b.time))).slice(-MOST_LINES);
     return [...this.lines];

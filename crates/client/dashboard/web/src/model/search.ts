@@ -1,12 +1,13 @@
 import type { Labels } from "../api/types.ts";
 
-/** A text matches if it has every word of the query, and none of those that start with `-`. Case is ignored. */
+/** A text matches if it has every word of the query, and none that follows a single `-`. Quotes make a word of any text. Case is ignored. */
 export function matcher(query = ""): (text: string) => boolean {
-  const words = query.toLowerCase().split(/\s+/).filter(Boolean);
+  const found = [...query.toLowerCase().matchAll(/(-(?=[^\s-]))?(?:"([^"]+)"|(\S+))/g)];
+  const words = found.map(([, minus, quoted, plain]) => ({ word: quoted ?? plain ?? "", isWanted: !minus }));
   if (words.length === 0) return () => true;
   return (text) => {
     const lower = text.toLowerCase();
-    return words.every((word) => (word.length > 1 && word.startsWith("-") ? !lower.includes(word.slice(1)) : lower.includes(word)));
+    return words.every(({ word, isWanted }) => lower.includes(word) === isWanted);
   };
 }
 

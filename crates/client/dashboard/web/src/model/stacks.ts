@@ -1,5 +1,6 @@
 // The revisions of a stack in plain words.
-import type { StackRevision } from "../api/stacks.ts";
+import type { StackHistory, StackRestore, StackRevision } from "../api/stacks.ts";
+import type { ShownService } from "./cluster.ts";
 import { capital } from "./format.ts";
 import type { Status, Tone } from "./tasks.ts";
 
@@ -30,6 +31,31 @@ export function versionOf(last: StackRevision, service: string): Status {
 export function lastFailed(revisions: StackRevision[]): StackRevision | undefined {
   return revisions.slice(revisions.at(-1)?.Cause === "return" ? -2 : -1).findLast((it) => it.Failure);
 }
+
+/** Whether the service's last update is that of the stack's last revision. */
+export function isOfRelease({ Revisions }: StackHistory, { name, service }: ShownService): boolean {
+  const member = Revisions.at(-1)?.Services.find(({ Name }) => Name === name);
+  if (!member || member.Action === "keep") return false;
+  // A failure action's rollback is a revision of the service, but is the outcome of that update.
+  const isUndone = service.UpdateStatus?.State?.startsWith("rollback") && Revisions.at(-1)?.Failure;
+  return member.Revision === service.Starling?.Revision || Boolean(isUndone);
+}
+
+/** The services that a rollback to this revision changes. */
+export const changedSince = ({ Revisions }: StackHistory, to: number) =>
+  Revisions.filter(({ Number }) => Number > to).flatMap(({ Services }) => Services.flatMap((it) => (it.Action === "keep" ? [] : it.Name)));
+
+export const isOpen = ({ Phase }: StackRestore) => Phase !== "succeeded" && Phase !== "failed";
+
+const PHASES: Record<string, string> = {
+  copying: "copies the backups while the services run",
+  stopping: "stops the services",
+  switching: "switches the volumes",
+  succeeded: "has succeeded",
+  failed: "has failed",
+};
+
+export const phaseOf = (phase: string) => PHASES[phase] ?? phase;
 
 /** The digits of a commit that are shown, as in `stack history`. */
 const COMMIT_DIGITS = 12;

@@ -13,7 +13,7 @@ import { href } from "../model/route.ts";
 import { pairs } from "../model/search.ts";
 import { useGet, useTicks } from "../state/hooks.ts";
 import { useRight } from "../state/session.ts";
-import { IfLost, Verdict, useWhatIf } from "./what-if.tsx";
+import { Age, IfLost, Verdict, useWhatIf } from "./what-if.tsx";
 
 /** Milliseconds between two reads of the hosts' memory and disks, which have no events. */
 const USAGE_INTERVAL = 10_000;
@@ -21,21 +21,32 @@ const USAGE_INTERVAL = 10_000;
 const running = (host: Host) => host.tasks.filter(isServing).length;
 const versionOf = ({ node }: Host) => node.Description?.Engine?.EngineVersion ?? "";
 
+function useUsage() {
+  const reports = useGet<NodeUsage[]>(useRight("examine") ? "/swarm/usage" : undefined, useTicks(USAGE_INTERVAL)).value;
+  return new Map(reports?.map((it) => [it.NodeID, it]));
+}
+
+const percent = (usage: NodeUsage | undefined, of: "Memory" | "Disk") =>
+  usage?.[`${of}Total`] ? Math.round(100 * (1 - usage[`${of}Available`] / usage[`${of}Total`])) : 0;
+
+const used = (usage: NodeUsage | undefined, of: "Memory" | "Disk") =>
+  usage?.[`${of}Total`] ? `${percent(usage, of)}% of ${bytes(usage[`${of}Total`])}` : undefined;
+
 export function Nodes({ cluster: { hosts } }: { cluster: Cluster }) {
   const managers = hosts.filter(({ node }) => node.Spec.Role === "manager").length;
-  const losses = new Map(useWhatIf().value?.Hosts.map((it) => [it.NodeID, it]));
-  const reports = useGet<NodeUsage[]>(useRight("examine") ? "/swarm/usage" : undefined, useTicks(USAGE_INTERVAL)).value;
-  const usage = new Map(reports?.map((it) => [it.NodeID, it]));
-  const fullness = (title: "Memory" | "Disk") => {
-    const total = (id: string) => usage.get(id)?.[`${title}Total`] ?? 0;
-    const percent = ({ id }: Host) => total(id) && Math.round(100 * (1 - (usage.get(id)?.[`${title}Available`] ?? 0) / total(id)));
-    const cell = (host: Host) => (total(host.id) > 0 ? `${percent(host)}% of ${bytes(total(host.id))}` : <Dash />);
-    return { title, class: "wide", sort: percent, cell };
-  };
+  const [whatIf, usage] = [useWhatIf(), useUsage()];
+  const losses = new Map(whatIf.value?.Hosts.map((it) => [it.NodeID, it]));
+  const fullness = (title: "Memory" | "Disk") => ({
+    title,
+    class: "wide",
+    sort: ({ id }: Host) => percent(usage.get(id), title),
+    cell: ({ id }: Host) => used(usage.get(id), title) ?? <Dash />,
+  });
   return (
     <Page title="Nodes" summary={`${count(managers, "manager")} and ${count(hosts.length - managers, "worker")}`}>
       <Table
         of="nodes"
+        controls={<Age loaded={whatIf} />}
         rows={hosts}
         id={({ id }) => id}
         text={({ id, name, node }) => [
@@ -53,9 +64,21 @@ export function Nodes({ cluster: { hosts } }: { cluster: Cluster }) {
             title: "Name",
             sort: ({ name }) => name,
             cell: ({ id, name }) => (
-              <a class="name" href={href(["nodes", id])}>
-                {name}
-              </a>
+              <>
+                {" "}
+                <a class="name" href={href(["nodes", id])}>
+                  {name}
+                </a>
+                {usage.has(id) && (
+                  <div class="muted narrow">
+                    Memory: {used(usage.get(id), "Memory")}
+                    <br />
+                    Disk: {used(usage.get(id), "Disk")}
+                    <br />
+                    If lost: <Verdict loss={losses.get(id)} />
+                  </div>
+                )}
+              </>
             ),
           },
           { title: "State", sort: ({ node }) => SEVERITY[nodeStatus(node).tone], cell: ({ node }) => <Badge status={nodeStatus(node)} /> },
@@ -75,6 +98,7 @@ export function Nodes({ cluster: { hosts } }: { cluster: Cluster }) {
 
 export function NodePage({ cluster: { hosts }, name }: { cluster: Cluster; name: string }) {
   const host = hosts.find(({ id }) => id === name) ?? hosts.find((it) => it.name === name);
+  const usage = useUsage().get(host?.id ?? "");
   if (!host) return <Missing kind="node" name={name} />;
   const { node, tasks } = host;
   const status = nodeStatus(node);
@@ -90,6 +114,8 @@ export function NodePage({ cluster: { hosts }, name }: { cluster: Cluster; name:
           Address: <span class="mono">{node.Status.Addr}</span>,
           CPU: `${cpus(resources?.NanoCPUs ?? 0)}, ${Number((reserved("nanoCpus") / 1e9).toFixed(2))} reserved`,
           Memory: `${bytes(resources?.MemoryBytes ?? 0)}, ${bytes(reserved("memory"))} reserved`,
+          "Memory in use": used(usage, "Memory"),
+          "Disk in use": used(usage, "Disk"),
           Version: `${versionOf(host)} on ${platform?.OS ?? ""}/${platform?.Architecture ?? ""}`,
           Joined: <Time at={node.CreatedAt} />,
           Labels: pairs(node.Spec.Labels).length > 0 && <Tags labels={node.Spec.Labels} />,

@@ -44,6 +44,7 @@ function Tiles({ cluster: { hosts, services: all } }: { cluster: Cluster }) {
   const [lost, resting] = [states.filter(isTrouble).length, states.filter(({ tone }) => tone === "idle").length];
   const services = all.filter(({ service }) => !isJob(service));
   const short = services.filter(({ health }) => health.tone !== "idle" && health.ready < health.desired);
+  const stopped = services.filter(({ service }) => service.Spec.Starling?.Stopped).length;
   const tasks = all.reduce((sum, service) => sum + service.tasks.filter(isServing).length, 0);
   return (
     <>
@@ -67,10 +68,11 @@ function Tiles({ cluster: { hosts, services: all } }: { cluster: Cluster }) {
       <Tile
         title="Services"
         link="#/services"
-        tone={short.some(({ health }) => isTrouble(health)) ? "warn" : short.length > 0 ? "busy" : "good"}
-        value={<Share part={services.length - short.length} of={services.length} />}
+        tone={short.some(({ health }) => isTrouble(health)) ? "warn" : short.length > 0 ? "busy" : stopped > 0 ? "idle" : "good"}
+        value={<Share part={services.length - short.length - stopped} of={services.length} />}
       >
         at full replicas, {count(tasks, "task")}
+        {stopped > 0 && `, ${stopped} stopped`}
       </Tile>
     </>
   );

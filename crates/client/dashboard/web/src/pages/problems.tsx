@@ -10,6 +10,7 @@ import type { Cluster } from "../model/cluster.ts";
 import { capital, count } from "../model/format.ts";
 import { isUpdating } from "../model/health.ts";
 import { counted, linkOf, toneOf } from "../model/problems.ts";
+import { href } from "../model/route.ts";
 import { outage } from "../state/cluster.ts";
 import { problems } from "../state/problems.ts";
 import { useRight } from "../state/session.ts";
@@ -23,6 +24,7 @@ function Row({ problem, cluster }: { problem: Problem; cluster: Cluster }) {
   // The text may begin with a name, so it gets no capital. Only its first clause is bold.
   const [clause = ""] = problem.Problem.split(/ \(|[:,] /, 1);
   const title = tone === "idle" ? `Note: ${clause}` : clause;
+  const hasLogs = problem.Service && /^(update|service|job|route)-/.test(problem.Kind);
   const service = problem.Kind.startsWith("update-") && cluster.services.find(({ name }) => name === problem.Service);
   return (
     <li class={tone}>
@@ -38,6 +40,12 @@ function Row({ problem, cluster }: { problem: Problem; cluster: Cluster }) {
         {problem.Problem.slice(clause.length)}
         <p>
           {capital(problem.Remedy)}
+          {hasLogs && (
+            <>
+              {" "}
+              · <a href={href(["services", problem.Service ?? "", "logs"])}>Show the logs</a>
+            </>
+          )}
           {problem.Since && (
             <span class="faint">
               {" "}

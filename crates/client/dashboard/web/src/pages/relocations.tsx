@@ -1,14 +1,13 @@
 // The last failovers and moves, in the words of `starling volume history`.
 import type { Relocation } from "../api/types.ts";
 import { Card, Time } from "../components/basics.tsx";
-import { capital } from "../model/format.ts";
 import { useGet } from "../state/hooks.ts";
 
 /** The entries that are shown. The command lists all. */
 const MOST = 50;
 
 const summary = ({ Reason, Pause, Loss }: Relocation) =>
-  `${capital(Reason)}. ${Pause === undefined ? "" : `Its tasks paused for ${(Pause / 1e9).toFixed(1)} s. `}It lost ${Loss}.`;
+  `Cause: ${Reason}. ${Pause === undefined ? "" : `Its tasks paused for ${(Pause / 1e9).toFixed(1)} s. `}It lost ${Loss}.`;
 
 /** It reads them again when `version` changes. */
 export function Relocations({ version }: { version: unknown }) {

@@ -1,31 +1,24 @@
 import { RollBackStack } from "../actions/buttons.tsx";
 import { isUnsupported } from "../api/http.ts";
-import { type StackHistory, type StackRevision, stackPath } from "../api/stacks.ts";
+import type { StackHistory, StackRevision } from "../api/stacks.ts";
 import { Badge, Notice, Time } from "../components/basics.tsx";
 import { StackChanges } from "../components/stack-changes.tsx";
 import { Await, Empty } from "../components/states.tsx";
 import type { ShownService } from "../model/cluster.ts";
 import { href } from "../model/route.ts";
 import { causeOf, outcomeOf, sourceOf } from "../model/stacks.ts";
-import { generations } from "../state/cluster.ts";
-import { type Loaded, useGet } from "../state/hooks.ts";
-import { useRight } from "../state/session.ts";
-
-export function useHistory(name: string, services: ShownService[]): Loaded<StackHistory> {
-  // The revision that a service runs changes without an event of the stack.
-  const version = [generations.use().stack, services.map(({ service }) => [service.Version.Index, service.UpdateStatus?.State])].join();
-  return useGet(useRight("inspect") ? `${stackPath(name)}/history` : undefined, version, true);
-}
+import type { Loaded } from "../state/hooks.ts";
 
 export function Failure({ revision: { Number, Outcome, Failure }, services }: { revision: StackRevision; services: ShownService[] }) {
   if (!Failure) return null;
-  const { Service, Message, TaskID } = Failure;
+  const { Service, Message, TaskID, Obstacle } = Failure;
   const service = services.find(({ name }) => name === Service);
   // The task may have been removed since, with its logs.
   const task = service?.tasks.find(({ id }) => id === TaskID)?.id;
   return (
     <Notice tone="warn" title={`Revision ${Number} failed${Outcome === "returned" ? " and was returned" : ""}.`}>
-      {Service}: {Message.replace(/\.?$/, ".")} {service && <a href={href(["services", Service, "logs"], { task })}>Show the logs</a>}
+      {Service}: {Message.replace(/\.?$/, ".")} {Obstacle && `It was not returned, because ${Obstacle}. `}
+      {service && <a href={href(["services", Service, "logs"], { task })}>Show the logs</a>}
     </Notice>
   );
 }
@@ -39,14 +32,14 @@ export function History({ name, history, services }: { name: string; history: Lo
     );
   return (
     <Await loaded={history}>
-      {({ Revisions }) =>
-        Revisions.length === 0 ? (
+      {(all) =>
+        all.Revisions.length === 0 ? (
           <Empty icon="stacks" title="No revisions yet">
             Each <code>starling stack deploy</code> records one. Docker's client does not.
           </Empty>
         ) : (
           <ol class="card revisions" aria-label="Revisions">
-            {Revisions.toReversed().map((revision, age) => (
+            {all.Revisions.toReversed().map((revision, age) => (
               <li key={revision.Number} aria-label={`Revision ${revision.Number}`}>
                 <header>
                   <h2>Revision {revision.Number}</h2>
@@ -57,7 +50,7 @@ export function History({ name, history, services }: { name: string; history: Lo
                   <span class="end">
                     {/* Other commands may have changed the services since the last revision. */}
                     {(age > 0 || !revision.Failure) && revision.Services.some(({ Action }) => Action !== "remove") && (
-                      <RollBackStack name={name} to={revision.Number}>
+                      <RollBackStack name={name} history={all} to={revision.Number}>
                         Roll back to {revision.Number}
                       </RollBackStack>
                     )}

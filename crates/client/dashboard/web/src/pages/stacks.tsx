@@ -7,15 +7,17 @@ import { Missing, Page, Tabs } from "../components/page.tsx";
 import { Await, Empty, Needs } from "../components/states.tsx";
 import { Table } from "../components/table.tsx";
 import { type Cluster, type ShownService, groupBy } from "../model/cluster.ts";
-import { count } from "../model/format.ts";
+import { count, some } from "../model/format.ts";
 import { type Health, isJob } from "../model/health.ts";
 import { SEVERITY, counted, isTrouble, toneOf } from "../model/problems.ts";
 import { href } from "../model/route.ts";
-import { causeOf, lastFailed, outcomeOf, versionOf } from "../model/stacks.ts";
+import { causeOf, isOpen, lastFailed, outcomeOf, versionOf } from "../model/stacks.ts";
+import { useHistory } from "../state/history.ts";
 import { problems } from "../state/problems.ts";
 import { useRight } from "../state/session.ts";
 import { ServiceTable } from "./services.tsx";
-import { Failure, History, useHistory } from "./stack-history.tsx";
+import { Failure, History } from "./stack-history.tsx";
+import { Restore, Safety, useRestore } from "./stack-safety.tsx";
 
 /** The state of the stack's worst service, and the tasks of all that are not jobs. */
 function healthOf(services: ShownService[], list?: ProblemList): Health {
@@ -24,7 +26,13 @@ function healthOf(services: ShownService[], list?: ProblemList): Health {
     services.reduce((total, it) => total + (isJob(it.service) ? 0 : it.health[key]), 0);
   // Healthy services may still run different revisions.
   const problem = !isTrouble(worst.health) && counted(list).find(({ Stack, Kind }) => Stack === worst.stack && Kind.startsWith("stack-"));
-  const { tone, label, reason } = problem ? { tone: toneOf(problem), label: "Needs attention", reason: problem.Problem } : worst.health;
+  const stopped = services.filter(({ service }) => service.Spec.Starling?.Stopped && !isJob(service)).map(({ name }) => name);
+  const isPartlyStopped = !isTrouble(worst.health) && stopped.length > 0 && sum("ready") > 0;
+  const { tone, label, reason } = problem
+    ? { tone: toneOf(problem), label: "Needs attention", reason: problem.Problem }
+    : isPartlyStopped
+      ? ({ tone: "warn", label: "Partly stopped", reason: `Stopped: ${some(stopped)}` } as const)
+      : worst.health;
   const ofStack = tone === "good" ? "Healthy" : label === "Down" && sum("ready") > 0 ? "Degraded" : label;
   return { tone, label: ofStack, reason, ready: sum("ready"), desired: sum("desired"), outdated: sum("outdated") };
 }
@@ -79,32 +87,35 @@ export function Stacks({ cluster }: { cluster: Cluster }) {
 export function StackPage({ cluster, name, tab }: { cluster: Cluster; name: string; tab?: string }) {
   const services = cluster.services.filter(({ stack }) => stack === name);
   const list = problems.use().value;
-  const history = useHistory(name, services);
+  const [history, restore, mayInspect] = [useHistory(name, services), useRestore(name), useRight("inspect")];
   const { Revisions: revisions = [], RollbackTo: to = 0 } = history.value ?? {};
   const [last, failed] = [revisions.at(-1), lastFailed(revisions)];
-  const awaitsHistory = useRight("inspect") && !history.value && !isUnsupported(history.error);
+  const awaitsHistory = mayInspect && !history.value && !isUnsupported(history.error);
   // A first deploy that was returned leaves only its history.
   if (services.length === 0 && awaitsHistory) return <Await loaded={history}>{() => null}</Await>;
   if (services.length === 0 && !last) return <Missing kind="stack" name={name} />;
   const health = services.length > 0 ? healthOf(services, list) : undefined;
-  const actions = history.value && (
+  const canaries = services.filter(({ service }) => service.Starling?.Canary === "healthy").map((it) => it.name);
+  const isRestoring = restore && isOpen(restore);
+  const actions = history.value && !isRestoring && (
     <>
       {to > 0 && (
-        <RollBackStack name={name} to={to}>
+        <RollBackStack name={name} history={history.value} to={to}>
           Roll back
         </RollBackStack>
       )}
-      {services.some(({ service }) => service.Starling?.Canary === "healthy") && <PromoteStack name={name} />}
+      {canaries.length > 0 && <PromoteStack name={name} of={canaries} />}
     </>
   );
   return (
     <Page
       title={name}
       parent="stacks"
-      status={health}
+      status={isRestoring ? { label: "Restoring", tone: "busy" } : health}
       summary={health && `${count(services.length, "service")} with ${health.ready} of ${count(health.desired, "task")}`}
       actions={actions}
     >
+      {restore && (isRestoring || tab !== "logs") && <Restore name={name} restore={restore} />}
       {failed && tab !== "history" && <Failure revision={failed} services={services} />}
       {last && (
         <Facts
@@ -127,10 +138,13 @@ export function StackPage({ cluster, name, tab }: { cluster: Cluster; name: stri
           <Logs services={services} />
         </Needs>
       ) : (
-        <ServiceTable
-          services={services}
-          more={last && [{ title: "Revision", cell: (it) => <Badge status={versionOf(last, it.name)} /> }]}
-        />
+        <>
+          {health && mayInspect && <Safety cluster={cluster} name={name} services={services} />}
+          <ServiceTable
+            services={services}
+            more={last && [{ title: "Revision", cell: (it) => <Badge status={versionOf(last, it.name)} /> }]}
+          />
+        </>
       )}
     </Page>
   );

@@ -1,16 +1,35 @@
 // What the loss of a host would do, in the words of `starling swarm what-if`.
 import type { HostLoss, WhatIf } from "../api/types.ts";
-import { Badge, Card, Dash } from "../components/basics.tsx";
+import { Badge, Card, Dash, Time } from "../components/basics.tsx";
 import { Await } from "../components/states.tsx";
-import { capital, count } from "../model/format.ts";
-import { useGet, useTicks } from "../state/hooks.ts";
+import { count } from "../model/format.ts";
+import { cluster } from "../state/cluster.ts";
+import { type Loaded, useGet, useTicks } from "../state/hooks.ts";
+import { problems } from "../state/problems.ts";
 import { useRight } from "../state/session.ts";
 import { Finding } from "./doctor.tsx";
 
-/** Milliseconds between two reads. Each makes the leader simulate, so events are not a reason to ask. */
+/** Milliseconds between two reads. Each makes the leader simulate, so only a change of the hosts or the problems is another reason. */
 const INTERVAL = 60_000;
 
-export const useWhatIf = (query = "") => useGet<WhatIf>(useRight("examine") ? `/swarm/what-if${query}` : undefined, useTicks(INTERVAL));
+type Prediction = Loaded<WhatIf>;
+
+/** An answer from before such a change is not shown. */
+export function useWhatIf(query = ""): Prediction {
+  const hosts = cluster.use()?.hosts.map(({ node }) => [node.Status.State, node.Spec.Availability, node.ManagerStatus?.Reachability]);
+  const state = [query, hosts, problems.use().value?.Problems.map((it) => it.ID)].join();
+  const version = `${state} ${useTicks(INTERVAL)}`;
+  const loaded = useGet<WhatIf>(useRight("examine") ? `/swarm/what-if${query}` : undefined, version);
+  const isCurrent = !loaded.error && typeof loaded.version === "string" && loaded.version.startsWith(`${state} `);
+  return isCurrent ? loaded : { ...loaded, value: undefined, at: undefined };
+}
+
+export const Age = ({ loaded: { at } }: { loaded: Prediction }) =>
+  at ? (
+    <span class="faint">
+      predicted <Time at={at} />
+    </span>
+  ) : null;
 
 export function Verdict({ loss }: { loss: HostLoss | undefined }) {
   if (!loss) return <Dash />;
@@ -22,7 +41,14 @@ export function IfLost({ node }: { node: string }) {
   const loaded = useWhatIf(`?node=${node}`);
   if (!useRight("examine")) return null;
   return (
-    <Card title="If this host is lost" aside={<Verdict loss={loaded.value?.Hosts[0]} />}>
+    <Card
+      title="If this host is lost"
+      aside={
+        <span>
+          <Age loaded={loaded} /> <Verdict loss={loaded.value?.Hosts[0]} />
+        </span>
+      }
+    >
       <Await loaded={loaded}>
         {({ Hosts: [loss], Notes }) => (
           <ul class="findings">
@@ -31,8 +57,8 @@ export function IfLost({ node }: { node: string }) {
             {loss?.Effects.map(({ NeedsPerson, Summary, Reason, Remedy }) => (
               <Finding
                 tone={NeedsPerson ? "warn" : "idle"}
-                title={capital(Summary)}
-                remedy={[Reason, Remedy].flatMap((it) => (it ? `${capital(it)}.` : [])).join(" ")}
+                title={Summary}
+                remedy={[Reason, Remedy].flatMap((it) => (it ? `${it}.` : [])).join(" ")}
               />
             ))}
             {loss?.Omitted && <Finding tone="idle" title={count(loss.Omitted, "more effect")} />}

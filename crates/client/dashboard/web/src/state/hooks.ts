@@ -40,6 +40,9 @@ export interface Loaded<T> {
   value?: T;
   error?: ApiError;
   isLoading: boolean;
+  /** The version for which the value was asked, and when it arrived. */
+  version?: unknown;
+  at?: number;
 }
 
 /** Reads `path`, and again when `version` changes. The last value stays meanwhile, and after a failure. */
@@ -60,7 +63,7 @@ export function useGet<T>(path: string | undefined, version?: unknown, exact = f
       while (path && !isAborted()) {
         setState((old) => ({ ...old, isLoading: true }));
         try {
-          return setState({ value: await get<T>(path, { signal, exact }), isLoading: false });
+          return setState({ value: await get<T>(path, { signal, exact }), isLoading: false, version: asked, at: Date.now() });
         } catch (failure) {
           if (isAborted()) return;
           const error = asApiError(failure);

@@ -1,7 +1,6 @@
 import type { FloatingAddress } from "../../api/types.ts";
 import { Badge, Card, Dash, Time } from "../../components/basics.tsx";
 import { Await } from "../../components/states.tsx";
-import { capital } from "../../model/format.ts";
 import { href } from "../../model/route.ts";
 import { useGet, useTicks } from "../../state/hooks.ts";
 import { REFRESH } from "./links.tsx";
@@ -44,7 +43,7 @@ export function Addresses() {
                       <td>
                         <Time at={it.Since} />
                       </td>
-                      <td>{it.Reason ? capital(it.Reason) : <Dash />}</td>
+                      <td>{it.Reason ?? <Dash />}</td>
                     </tr>
                   ))}
                 </tbody>

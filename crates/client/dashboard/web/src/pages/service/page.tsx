@@ -14,6 +14,7 @@ import { isTrouble } from "../../model/problems.ts";
 import { hasEnded } from "../../model/tasks.ts";
 import { needHistory } from "../../state/cluster.ts";
 import { useGet } from "../../state/hooks.ts";
+import { useAllowed } from "../../state/refusals.ts";
 import { route } from "../../state/route.ts";
 import { useRight } from "../../state/session.ts";
 import { ServiceRoutes, mayHaveRoutes } from "../routes/links.tsx";
@@ -54,12 +55,9 @@ const Spec = ({ service: { id, service } }: Props) => (
 );
 
 function Tab({ service, tab }: Props & { tab: string }) {
+  const { why } = useAllowed("Exec", [service.name]);
   if (tab === "terminal")
-    return (
-      <Needs right="deploy">
-        <TerminalTab service={service} />
-      </Needs>
-    );
+    return <Needs right="deploy">{why ? <Notice tone="idle">{capital(why)}.</Notice> : <TerminalTab service={service} />}</Needs>;
   const part = {
     logs: <Logs services={[service]} />,
     usage: <Usage service={service} />,
@@ -114,10 +112,11 @@ function Summary({ service: shown }: Props) {
 
 export function ServicePage({ cluster, name, tab = "tasks" }: { cluster: Cluster; name: string; tab?: string }) {
   const service = cluster.services.find((it) => it.name === name || it.id === name);
-  const [mayInspect, mayDeploy] = [useRight("inspect"), useRight("deploy")];
+  const names = service ? [service.name] : [];
+  const [mayInspect, exec, change] = [useRight("inspect"), useAllowed("Exec", names), useAllowed("Change", names)];
   useEffect(() => service && needHistory(service.id), [service]);
   if (!service) return <Missing kind="service" name={name} />;
-  const tabs = ["tasks", ...(mayInspect ? ["logs", "usage", "history", "spec"] : []), ...(mayDeploy ? ["terminal"] : [])];
+  const tabs = ["tasks", ...(mayInspect ? ["logs", "usage", "history", "spec"] : []), ...(exec.isAllowed ? ["terminal"] : [])];
   return (
     <Page
       title={service.name}
@@ -125,6 +124,7 @@ export function ServicePage({ cluster, name, tab = "tasks" }: { cluster: Cluster
       status={service.health}
       actions={<ServiceActions service={service} />}
     >
+      {change.why && <Notice tone="idle">{capital(change.why)}.</Notice>}
       <Summary service={service} />
       <Tabs base={["services", name]} tabs={tabs} current={tab} />
       <Tab key={service.id} service={service} tab={tab} />

@@ -7,6 +7,7 @@ import { Empty } from "../../components/states.tsx";
 import { type ShownService, isServing } from "../../model/cluster.ts";
 import type { ShownTask } from "../../model/health.ts";
 import type { Status } from "../../model/tasks.ts";
+import { wordsOf } from "../../model/words.ts";
 import { useAbortable } from "../../state/hooks.ts";
 import { route, setQuery } from "../../state/route.ts";
 import type * as Emulator from "../../terminal/main.ts";
@@ -47,7 +48,7 @@ async function run({ task, command }: Exec, parent: HTMLElement, signal: AbortSi
     Cmd: command,
     ConsoleSize: [terminal.rows, terminal.cols],
   });
-  const socket = await openSocket("terminal", `${engine}/exec/${Id}/start`, signal);
+  const socket = await openSocket("terminal", `${engine}/exec/${Id}/start?hangup=1`, signal);
   const send = (bytes: Uint8Array<ArrayBuffer>) => socket.readyState === WebSocket.OPEN && socket.send(bytes);
   terminal.onData((text) => send(new TextEncoder().encode(text)));
   terminal.onBinary((text) => send(Uint8Array.from(text, (letter) => letter.charCodeAt(0))));
@@ -91,7 +92,10 @@ export function TerminalTab({ service }: { service: ShownService }) {
   const isOpen = status?.tone === "busy" || status?.tone === "good";
   function submitted(event: Event) {
     event.preventDefault();
-    setExec(isOpen || !task ? undefined : { task, command: command.trim().split(/\s+/) });
+    const words = wordsOf(command);
+    if (isOpen || !task) setExec(undefined);
+    else if (words) setExec({ task, command: words });
+    else setStatus({ tone: "bad", label: "The command is empty, or has a quote that is not closed." });
   }
   return (
     <div class="card fills">
