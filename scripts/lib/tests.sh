@@ -140,6 +140,9 @@ install_test_tools() {
     if [ -z "${STARLING_WEED:-}" ] && [ ! -x "$target/seaweedfs/bin/weed" ] && have micromamba; then
         run micromamba create -y -q -p "$target/seaweedfs" -c conda-forge seaweedfs=4.18
     fi
+    if [ -z "${STARLING_POSTGRESQL_17:-}" ] && [ ! -x "$target/postgresql-17/bin/postgres" ] && have micromamba; then
+        run micromamba create -y -q -p "$target/postgresql-17" -c conda-forge postgresql=17
+    fi
     if [ -z "${STARLING_OAUTH2_PROXY:-}" ] && [ ! -d "$target/oauth2-proxy" ] && have micromamba; then
         run micromamba create -y -q -p "$target/oauth2-proxy" -c conda-forge oauth2-proxy=7.15.1
     fi
@@ -155,6 +158,7 @@ export_test_tools() {
     [ ! -d "$target/node" ] || PATH=$target/node/bin:$PATH
     [ ! -d crates/client/dashboard/web/node_modules ] || export STARLING_WEB="${STARLING_WEB:-$PWD/crates/client/dashboard/web}"
     [ ! -d "$target/oauth2-proxy" ] || export STARLING_OAUTH2_PROXY="${STARLING_OAUTH2_PROXY:-$target/oauth2-proxy/bin/oauth2-proxy}"
+    [ ! -d "$target/postgresql-17" ] || export STARLING_POSTGRESQL_17="${STARLING_POSTGRESQL_17:-$target/postgresql-17}"
     [ ! -d "$target/released" ] || export STARLING_RELEASES="${STARLING_RELEASES:-$target/released}"
 }
 

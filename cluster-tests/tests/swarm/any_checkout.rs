@@ -57,7 +57,7 @@ fn a_colleague_releases_with_the_stacks_flags_and_variables() -> Result<()> {
         )?;
         says("! starling stack env import shop ../.env", "--force")?;
         says(&deploy, "The swarm's values replace those in")?;
-        says(&format!("rm ../.env; {deploy}"), "shop_web is up to date")?;
+        says(&format!("rm ../.env; {deploy}"), "shop is up to date")?;
         serves("first live hunter2")
     })?;
     story.step("only the stack's deployers read or write them", || {

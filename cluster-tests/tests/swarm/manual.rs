@@ -3,6 +3,7 @@
 mod any_minute;
 mod backups;
 mod data;
+mod major_upgrade;
 mod operations;
 mod operations_volumes;
 mod reboots;

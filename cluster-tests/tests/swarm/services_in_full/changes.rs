@@ -127,7 +127,7 @@ pub(super) fn unhealthy(_: &Cluster, host: &Host, api: &Api) -> Result<()> {
     })?;
     let why = host.docker(&["service", "ps", "--no-trunc", "u"])?;
     ensure!(
-        why.contains("task: non-zero exit (137): dockerexec: unhealthy container"),
+        why.contains("task: non-zero exit (137): unhealthy container"),
         "{why}"
     );
     host.docker(&["service", "rm", "u"])?;
