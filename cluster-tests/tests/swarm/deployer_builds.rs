@@ -16,7 +16,9 @@ use crate::registry_credentials::{HASH, PASSWORD, USER};
 struct Team<'a>(Reader<'a>);
 
 fn deploy(user: &str, stack: &str) -> String {
-    format!("starling --context {user} stack deploy --build --atomic -c app/compose.yaml {stack}")
+    format!(
+        "BUILDKIT_PROGRESS=plain starling --context {user} stack deploy --build --atomic -c app/compose.yaml {stack}"
+    )
 }
 
 impl<'a> Team<'a> {

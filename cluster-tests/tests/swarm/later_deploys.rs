@@ -59,7 +59,7 @@ fn a_pipeline_keeps_what_it_lacks_and_a_split_volume_keeps_its_files() -> Result
             &exec("cat /conf/site.ini /conf/key /data/acme.json; echo $KEY")?,
             "2\nsecret\ncertificate\nhunter2",
         )?;
-        has(&reader.sh(&kept)?, "Service shop_web is up to date")?;
+        has(&reader.sh(&kept)?, "Stack shop is up to date")?;
         let history = reader.sh("starling stack history --format json shop")?;
         ensure!(!history.contains("site.ini"), "{history}");
         Ok(())

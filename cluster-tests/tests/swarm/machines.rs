@@ -94,8 +94,8 @@ impl Operator<'_> {
     /// Creates the bucket `backups` in the SeaweedFS on the operator's host.
     fn creates_bucket(&self, weed: &str) -> Result<()> {
         let create = format!(
-            "printf 's3.bucket.create -name backups\\ns3.bucket.list\\n' | timeout 10 {weed} -logtostderr shell -master={}:9333",
-            self.0.host("w1").address()
+            "printf 's3.bucket.create -name backups\\ns3.bucket.list\\n' | timeout 10 {weed} -logtostderr shell -master={address}:9333 && bash -c ': </dev/tcp/{address}/8333'",
+            address = self.0.host("w1").address()
         );
         self.soon(&create, &["backups", "size:"]).map(drop)
     }

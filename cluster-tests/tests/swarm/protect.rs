@@ -85,7 +85,8 @@ fn an_unchanged_file_deploys_from_a_checkout_and_survives_its_host() -> Result<(
             let changed = sh(&format!(
                 "echo second >site/index.html; {deploy} --atomic shop"
             ))?;
-            has(&changed, "Service shop_db is up to date")?;
+            has(&changed, "Updating service shop_web")?;
+            ensure!(!changed.contains("Updating service shop_db"), "{changed}");
             let page = "starling service exec shop_web cat /www/index.html";
             says(page, "second")?;
             says(&format!("starling stack rollback shop; {page}"), "first")

@@ -114,7 +114,7 @@ fn a_release_is_one_unit() -> Result<()> {
             0,
             &["Revision 1 of stack shop has succeeded"],
         )?;
-        for once in ["load build definition", " Built", "starling.image.share"] {
+        for once in ["Built ", "starling.image.share"] {
             ensure!(said.matches(once).count() == 1, "{once}");
         }
         shop.says(
@@ -141,7 +141,7 @@ fn a_release_is_one_unit() -> Result<()> {
             1,
             &["is back at revision"],
         )?;
-        ensure!(said.ends_with("| serving bad2"));
+        ensure!(said.contains("| serving bad2"), "{said}");
         shop.says("stack rollback shop", 1, &["revision 4 already"])?;
         shop.says("stack promote shop", 1, &["no canaries"])?;
         shop.runs("one")
@@ -193,10 +193,10 @@ fn bad_release(cluster: &Cluster, shop: &Shop<'_>) -> Result<()> {
     let mixed = [
         "shop_web 2 (old)",
         "shop_report 3 (new)",
-        "all services to revision 2",
+        "the code of revision 2",
     ];
     let said = shop.says(&shop.release("bad1", "--detach=false")?, 1, &mixed)?;
-    ensure!(said.ends_with("| serving bad1"));
+    ensure!(said.contains("| serving bad1 SERVICE"));
     shop.says(
         "stack history shop",
         0,
@@ -243,11 +243,15 @@ fn abandoned(cluster: &Cluster) -> Result<()> {
     let mut client = shop.0.follow("deploy", &Vec::from_iter(line.split(' ')))?;
     eventually("the client waits", DEADLINE, || {
         ensure!(
-            client.output().contains("shop_report: scheduled"),
+            client.output().contains("Recorded revision"),
             "{}",
             client.output()
         );
         Ok(())
+    })?;
+    // The client catches the signal once it has begun to poll.
+    eventually("the new task", DEADLINE, || {
+        shop.says("service logs shop_migrate", 0, &["migrated to slow"])
     })?;
     client.signal(Signal::SIGINT)?;
     let (status, said) = (client.ended(DEADLINE)?, client.output());

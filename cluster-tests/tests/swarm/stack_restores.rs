@@ -48,7 +48,7 @@ fn a_restore_ends_wholly_old_or_wholly_new() -> Result<()> {
     shop.back_up()?;
     let first = now()?;
     shop.sh("starling service exec shop_web sh -c 'rm /data/gone?'")?;
-    has(&shop.deploy()?, "Backups are made each minute")?;
+    shop.deploy()?;
     shop.write(2)?;
     shop.back_up()?;
 

@@ -26,7 +26,13 @@ impl Clients<'_> {
             "starling" => self.host.binary()?.display().to_string(),
             other => other.to_owned(),
         };
-        let line = format!("{program} --config {}/config {rest}", self.dir);
+        // Tests follow a deploy's build by its steps.
+        let steps = if rest.contains("deploy --build") {
+            "env BUILDKIT_PROGRESS=plain"
+        } else {
+            ""
+        };
+        let line = format!("{steps} {program} --config {}/config {rest}", self.dir);
         Ok(line.split_whitespace().map(str::to_owned).collect())
     }
 

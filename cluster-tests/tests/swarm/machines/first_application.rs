@@ -16,7 +16,7 @@ use cluster_tests::moves::is_installed;
 use serde_json::json;
 use test_support::{DEADLINE, not_checked};
 
-use super::{Operator, SSHD, on, prepare};
+use super::{Operator, SSHD, configure, on, prepare};
 use crate::backup::schedule::{ACCESS_KEY, SECRET_KEY, server};
 use crate::backup::{Files, has};
 use crate::pebble::Pebble;
@@ -26,7 +26,7 @@ use crate::standbys::{REPOSITORY, program_directories};
 const MACHINES: &str = "Make a swarm";
 const SETUP: &str = "Start and protect the site";
 /// The guide's promise.
-const MOST_COMMANDS: usize = 8;
+const MOST_COMMANDS: usize = 3;
 /// The limit of the first deploy. It alone pulls the images and waits while PostgreSQL initializes its data on a volume
 /// with a synchronous standby, which takes 30 to 70 s on a busy machine.
 const FIRST_DEPLOY: Duration = Duration::from_secs(180);
@@ -38,7 +38,7 @@ fn page() -> Result<Page> {
 }
 
 #[test]
-fn the_guide_begins_with_at_most_eight_single_commands() -> Result<()> {
+fn the_guide_begins_with_at_most_three_single_commands() -> Result<()> {
     let page = page()?;
     let setup = [page.examples(MACHINES)?, page.examples(SETUP)?].concat();
     ensure!(setup.len() <= MOST_COMMANDS, "{setup:#?}");
@@ -115,7 +115,7 @@ fn follow_guide(between: Between) -> Result<()> {
         cloud: cloud::start(&cluster)?,
     };
     reader.write_files()?;
-    story.step("eight commands", || reader.set_up())?;
+    story.step("three commands", || reader.set_up())?;
     story.step("the site is up and protected", || reader.check())?;
     story.step("a release is undone", || reader.undo())?;
     story.step("a crash returns by itself", || reader.release_crash())?;
@@ -165,7 +165,10 @@ impl Reader<'_> {
         }
         let keys = "mkdir ~/.keys; cd site; mv s3.txt token.txt passphrase.txt ~/.keys";
         self.operator.says(keys, &[])?;
+        let hub = &self.hub;
         for host in cluster.managers() {
+            let mirror = json!({"registry-mirrors": [format!("http://{hub}")], "insecure-registries": [hub]});
+            configure(host, mirror)?;
             on(host, "echo 127.0.0.1 registry-1.docker.io >>/etc/hosts")?;
         }
         Ok(())
@@ -173,7 +176,7 @@ impl Reader<'_> {
 
     /// Puts the stand-ins into a command. These are all the differences from the guide.
     fn adapted(&self, line: &str) -> String {
-        let (cluster, hub) = (self.operator.0, &self.hub);
+        let cluster = self.operator.0;
         let s3 = format!(
             "https://{}:8333 --s3-ca {}",
             cluster.host("w1").address(),
@@ -181,7 +184,15 @@ impl Reader<'_> {
         );
         // With a shorter time, passing problems could use up the receiver's rate.
         let slack = format!("--format slack --after 10s {}", self.slack.url());
-        let mut line = line
+        let mut line = match self.browser.address == cloud::ADDRESS {
+            true => line.replace("--address 192.0.2.10/24", ""),
+            false => line.to_owned(),
+        };
+        line = line
+            .replace(
+                "--backup ",
+                "--passphrase-file ~/.keys/passphrase.txt --backup ",
+            )
             .replace("192.0.2.10", &self.browser.address.to_string())
             .replace("--acme-email admin@example.com", &self.pebble.flags())
             .replace("https://s3.example.com", &s3)
@@ -189,11 +200,7 @@ impl Reader<'_> {
             .replace("hetzner", &format!("hetzner --url {}", self.cloud))
             .replace("stack deploy", "stack deploy -c compose.yaml -c binds.yaml");
         for (host, number) in cluster.managers().zip(1..) {
-            let (address, cgroup) = (host.address(), host.cgroup());
-            let flags = format!(
-                "{address} --engine-opt cgroup-parent={cgroup} --engine-registry-mirror http://{hub} --engine-insecure-registry {hub}"
-            );
-            line = line.replace(&format!("192.0.2.{number}"), &flags);
+            line = line.replace(&format!("192.0.2.{number}"), &host.address().to_string());
         }
         line
     }
@@ -242,6 +249,7 @@ impl Reader<'_> {
     }
 
     fn set_up(&self) -> Result<()> {
+        self.operator.creates_bucket(&self.weed)?;
         self.types_all(&self.page.examples(MACHINES)?)?;
         self.fill_stand_ins()?;
         let (mut setup, rented) = (
@@ -249,14 +257,14 @@ impl Reader<'_> {
             self.page.examples("On rented servers")?,
         );
         if self.browser.address == cloud::ADDRESS {
-            setup.splice(..1, rented);
+            setup.splice(..0, rented);
         }
         let (deploy, settings) = setup.split_last().context("no commands")?;
         self.types_all(settings)?;
         self.types_within(FIRST_DEPLOY, deploy, 0).map(drop)
     }
 
-    /// Creates the official images and the bucket. Pushing needs a daemon, which keeps no image.
+    /// Creates the official images. Pushing needs a daemon, which keeps no image.
     fn fill_stand_ins(&self) -> Result<()> {
         let (cluster, hub) = (self.operator.0, &self.hub);
         let push = format!(
@@ -264,8 +272,7 @@ impl Reader<'_> {
             for name in postgres:17 busybox:musl; do starling tag postgres:17 {hub}/library/$name; starling push {hub}/library/$name; done
             starling image prune -af"
         );
-        on(cluster.host("m1"), &push)?;
-        self.operator.creates_bucket(&self.weed)
+        on(cluster.host("m1"), &push).map(drop)
     }
 
     /// Waits for this greeting, and returns the number of visits in the database.

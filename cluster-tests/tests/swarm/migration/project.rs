@@ -1,5 +1,6 @@
 //! A Compose project goes from a host without a swarm to a swarm, with a copy and a deploy of its own. Needs root.
 
+mod month;
 mod rehearsed;
 
 use std::fs;

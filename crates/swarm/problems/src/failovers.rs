@@ -42,7 +42,7 @@ pub(crate) fn of_swarm(view: &Store, now: Timestamp) -> Vec<Problem> {
             }
         );
         let remedy = format!(
-            "see 'starling volume history', and the logs of {host}; this warning ends by itself {} minutes after the failover",
+            "see 'starling volume history', and 'starling stack logs' for the last lines from {host}; this warning ends by itself {} minutes after the failover",
             WARNING.as_secs() / 60
         );
         Some(since(

@@ -136,6 +136,7 @@ impl World {
     fn deploy(&mut self, specs: Vec<ServiceSpec>, pruned: &[&str]) -> Result<(), String> {
         let plan = StackDeploy {
             remove: pruned.iter().map(|it| (*it).into()).collect(),
+            may_return: true,
             ..StackDeploy::default()
         };
         self.deploy_with(specs, plan)

@@ -4,7 +4,7 @@ use super::context::ProjectContext;
 use super::progress::Style;
 use super::{ComposeArgs, Services};
 use crate::project::{Disk, invalid};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use client::{Error, Result};
 use commands::build::{Built, Dockerfile, Options, Progress, Secret};
 use compose::containers::labels;
@@ -240,7 +240,10 @@ impl BuildFlags {
             .for_each(|warning| ctx.progress.warn(warning));
         let progress = match ctx.progress.style.get() {
             _ if self.quiet => Progress::Quiet,
-            _ if self.is_for_stack => Progress::Brief,
+            _ if self.is_for_stack => {
+                let asked = std::env::var("BUILDKIT_PROGRESS").unwrap_or_default();
+                Progress::from_str(&asked, false).unwrap_or(Progress::Brief)
+            }
             Style::Auto => Progress::Auto,
             Style::Tty => Progress::Tty,
             Style::Plain => Progress::Plain,

@@ -157,15 +157,20 @@ async fn wait(
         _ => {
             let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
             let prunes = args.prune && !plan.orphans.is_empty();
-            outcome::wait_for_services(
+            let waited = outcome::wait_for_services(
                 session,
                 &stack.name,
                 services,
                 revision,
                 prunes,
                 args.quiet,
-            )
-            .await?;
+            );
+            match waited.await {
+                Err(Error::Detached) if prepared.is_protected => {
+                    Err(Error::Exit(outcome::INTERRUPTED))
+                }
+                other => other,
+            }?;
             match revision.filter(|_| is_new && prepared.is_protected) {
                 Some(number) => outcome::wait(session, &stack.name, number, true).await,
                 None => Ok(()),

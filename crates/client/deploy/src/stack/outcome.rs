@@ -75,6 +75,9 @@ fn leave(session: &Session, stack: &str, revision: &StackRevision, why: &Error) 
         "The swarm goes on with revision {}: '{program} stack history {stack}' shows the outcome.",
         revision.number
     ));
+    if revision.may_return {
+        console.line_err("It returns the whole stack if a service fails before a migration or a changed task with data has started.");
+    }
     if let Some(deadline) = revision.deadline {
         let deadline = console::times::go_time(Timestamp::new(deadline.unix_seconds(), 0));
         console.line_err(format!(

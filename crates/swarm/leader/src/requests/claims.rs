@@ -6,7 +6,7 @@ use crate::volumes::copies::settle_all;
 use model::control::Written;
 use model::volume::copies::{VolumeCopy, chain};
 use model::volume::standby::StandbyChange;
-use model::{Change, Claim, ClaimState, Intent, Mark, NodeId, Task, TaskState};
+use model::{Change, Claim, ClaimState, Intent, Mark, Node, NodeId, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -163,12 +163,13 @@ pub(super) fn give_up_unused(view: &Store, volume: String, node: &NodeId, force:
 }
 
 /// Refuses to remove a node that may hold the only current copy of a service's data.
-pub(super) fn ensure_none_on(view: &Store, node: &NodeId) -> Result<(), Rejected> {
-    let claims = view.claims().filter(|claim| claim.node == *node);
+pub(super) fn ensure_none_on(view: &Store, node: &Node) -> Result<(), Rejected> {
+    let claims = view.claims().filter(|claim| claim.node == node.id);
     let volumes: Vec<&str> = claims.map(|claim| claim.volume.as_str()).collect();
     if !volumes.is_empty() {
         return precondition(format!(
-            "node {node} has claimed volumes ({}): bring it back and run 'starling volume move', {}, or use --force, after which their tasks wait until you restore them or give them up",
+            "node {} has claimed volumes ({}): bring it back and run 'starling volume move', {}, or use --force, after which their tasks wait until you restore them or give them up",
+            node.hostname(),
             volumes.join(", "),
             model::volume::restore::advice("VOLUME")
         ));
@@ -177,14 +178,14 @@ pub(super) fn ensure_none_on(view: &Store, node: &NodeId) -> Result<(), Rejected
 }
 
 /// Refuses to forget a copy that may be the newest: tasks would start on an older or empty one, which nobody has chosen.
-pub(super) fn ensure_settled_on(view: &Store, node: &NodeId) -> Result<(), Rejected> {
-    let copies = view.node(node).into_iter();
-    let mut copies = copies.flat_map(|node| node.copies.list.iter());
-    let unsettled = copies.find(|copy| !copy.is_settled);
+pub(super) fn ensure_settled_on(view: &Store, node: &Node) -> Result<(), Rejected> {
+    let unsettled = node.copies.list.iter().find(|copy| !copy.is_settled);
     match unsettled.and_then(|copy| view.doubt(&copy.volume)) {
         Some(doubt) => precondition(format!(
-            "node {node} cannot be removed yet, because {}: {}",
-            doubt.problem, doubt.remedy
+            "node {} cannot be removed yet, because {}: {}",
+            node.hostname(),
+            doubt.problem,
+            doubt.remedy
         )),
         None => Ok(()),
     }

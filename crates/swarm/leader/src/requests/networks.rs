@@ -128,7 +128,7 @@ pub(super) fn remove(context: &RequestContext<'_>, id: NetworkId) -> Planned {
             AddressOwner::StandaloneContainer(node, container) => {
                 let node = context.view.node(node)?;
                 let is_up = node.status.state != NodeState::Down;
-                is_up.then(|| format!("container {container:.12} on node {}", node.id))
+                is_up.then(|| format!("container {container:.12} on node {}", node.hostname()))
             }
         });
     if let Some(mut holder) = holders.next() {

@@ -60,17 +60,18 @@ pub(super) fn remove(context: &RequestContext<'_>, id: NodeId, force: bool) -> P
     let Some(node) = context.view.node(&id) else {
         return not_found("node", id.as_str());
     };
+    let host = node.hostname();
     if node.manager.is_some() {
         return precondition(format!(
-            "node {id} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal"
+            "node {host} is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal"
         ));
     }
     if !force && node.status.state == NodeState::Ready {
-        return precondition(format!("node {id} is not down and can't be removed"));
+        return precondition(format!("node {host} is not down and can't be removed"));
     }
-    claims::ensure_settled_on(context.view, &id)?;
+    claims::ensure_settled_on(context.view, node)?;
     if !force {
-        claims::ensure_none_on(context.view, &id)?;
+        claims::ensure_none_on(context.view, node)?;
     }
     let tasks = context.view.tasks_on_node(&id).filter(|t| t.may_run());
     let orphaned = tasks.map(|task| {

@@ -1,6 +1,7 @@
 //! The rules for a deploy that [may return](StackRevision::may_return), but is not atomic.
 
 use crate::starts::watch;
+use model::service::UpdateState;
 use model::stack::{self, Stack, StackMember, StackOutcome, StackRevision};
 use model::{DesiredState, Service, Task, TaskState, Timestamp};
 use store::Store;
@@ -68,22 +69,31 @@ pub(super) fn deadline(view: &Store, stack: &Stack, open: &StackRevision) -> Opt
     if open.outcome != StackOutcome::Running {
         return None;
     }
-    let mut deadline = open.since + stack::DEFAULT_TIMEOUT;
+    let (mut progressed, mut spared) = (open.since, open.since);
     for (service, StackMember { spec, .. }) in written(view, stack, open) {
-        let config = spec.update_config();
-        let own = spec.progress_deadline.unwrap_or_default();
-        let step = own.max(stack::DEFAULT_TIMEOUT + config.delay + config.monitor());
-        deadline = deadline.max(open.since + step);
+        let status = service.update_status.as_ref();
+        // An update has a deadline of its own.
+        if status.is_some_and(|it| it.state == UpdateState::Updating)
+            && service.dependency_wait.is_none()
+        {
+            return None;
+        }
+        progressed = progressed.max(status.and_then(|it| it.completed_at).unwrap_or_default());
         let tasks = new_tasks(view, service, open).into_iter();
         // A task that is restarted for ever makes no progress.
         for task in tasks.filter(|it| it.restarts.is_empty() || spec.runs_once()) {
-            deadline = deadline.max(match task.status.state {
-                TaskState::Running if spec.runs_once() => return None,
-                TaskState::Complete => task.status.applied_at + step,
-                _ if task.awaits_checks() => watch::spared_until(task),
-                _ => task.running_at.unwrap_or(open.since) + step,
-            });
+            match task.status.state {
+                TaskState::Running if spec.is_one_off() => return None,
+                TaskState::Complete => progressed = progressed.max(task.status.applied_at),
+                _ if task.awaits_checks() => spared = spared.max(watch::spared_until(task)),
+                _ => {
+                    let watched = task
+                        .running_at
+                        .map(|at| at + spec.update_config().monitor());
+                    progressed = progressed.max(watched.unwrap_or_default());
+                }
+            }
         }
     }
-    Some(deadline)
+    Some(spared.max(progressed + stack::DEFAULT_TIMEOUT))
 }

@@ -351,12 +351,12 @@ fn nodes_and_demotions() {
     case.refused(
         remove("m", true),
         &precondition(
-            "node m is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal",
+            "node host-m is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal",
         ),
     );
     case.refused(
         remove("b", false),
-        &precondition("node b is not down and can't be removed"),
+        &precondition("node host-b is not down and can't be removed"),
     );
     case.refused(remove("none", true), &missing("node none not found"));
     let mut stale = case.node_update("b", |_| {});

@@ -180,9 +180,9 @@ async fn members_of_the_group_cannot_be_removed_as_nodes() {
         force: true,
     };
     let error = nodes[2].swarm.write(write).await.unwrap_err();
-    let expected = format!("node {id} is a cluster manager and is a member of the raft cluster");
+    let expected = "is a cluster manager and is a member of the raft cluster".to_owned();
     assert!(
-        matches!(&error, ControlError::FailedPrecondition(text) if text.starts_with(&expected)),
+        matches!(&error, ControlError::FailedPrecondition(text) if text.contains(&expected)),
         "{error}"
     );
     for node in nodes {

@@ -117,9 +117,11 @@ fn it_keeps_no_later_deploy_out() {
 
 #[test]
 fn it_is_late_only_without_progress() {
-    let mut h = after(&[pending("web")]);
-    h.advance(LONG * 16);
-    assert_eq!(history(&h), RETURNED);
+    for name in ["web", "new"] {
+        let mut h = after(&[pending(name)]);
+        h.advance(LONG * 16);
+        assert_eq!(history(&h), RETURNED, "{name}");
+    }
 
     let mut h = after(&[job("migrate", "endless")]);
     h.advance(LONG * 20);
@@ -131,7 +133,7 @@ fn it_is_late_only_without_progress() {
     let mut slow = changed(&slow, |it| it.container.image = "v3".into());
     slow.update.get_or_insert_default().delay = LONG * 6;
     release(&mut h, &[slow]);
-    h.advance(LONG * 27);
+    h.advance(LONG * 35);
     assert_eq!(
         history(&h),
         "deploy succeeded, deploy succeeded, deploy succeeded"
