@@ -37,6 +37,8 @@ async function safety(page: Page) {
   await admin("volume backup create blog_rows");
   await shows(region(page, "Safety").getByRole("row"), /in step.*just now/);
   await shows(page.getByRole("list", { name: "Losses" }), /If m\d is lost.*predicted just now.*blog_/);
+  await shows(page.getByRole("list", { name: "Losses" }), "Recovers");
+  await shows(main(page), "Succeeded");
   await inspect(page, "protected stack");
   await page.setViewportSize({ width: 390, height: 800 });
   await go(page, "nodes");
@@ -51,6 +53,7 @@ async function safety(page: Page) {
 
 async function search(page: Page) {
   const extent = page.getByRole("status", { name: "Extent" });
+  await eventually(async () => assert.match(await admin("service logs --raw --tail 1 blog_db"), /600/));
   await go(page, "services/blog_db/logs");
   await shows(extent, "300 lines, from the last 300 of each task on");
   for (const query of ["q=--verbose", "stderr=1"]) {

@@ -52,8 +52,8 @@ export function Restore({ name, restore }: { name: string; restore: StackRestore
 }
 
 /** What the loss of each of the stack's hosts would do to it. */
-function Losses({ name, nodes }: { name: string; nodes: Set<string> }) {
-  const loaded = useWhatIf(nodes.size === 1 ? `?node=${[...nodes].join()}` : "");
+function Losses({ name, nodes, state }: { name: string; nodes: Set<string>; state: string }) {
+  const loaded = useWhatIf(nodes.size === 1 ? `?node=${[...nodes].join()}` : "", state);
   return (
     <Await loaded={loaded}>
       {({ Hosts }) => (
@@ -133,7 +133,7 @@ export function Safety({ cluster, name, services }: { cluster: Cluster; name: st
           )
         }
       </Await>
-      {mayExamine && nodes.size > 0 && <Losses name={name} nodes={nodes} />}
+      {mayExamine && nodes.size > 0 && <Losses name={name} nodes={nodes} state={services.map((it) => it.health.label).join()} />}
     </Card>
   );
 }

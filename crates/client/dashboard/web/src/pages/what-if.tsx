@@ -15,9 +15,9 @@ const INTERVAL = 60_000;
 type Prediction = Loaded<WhatIf>;
 
 /** An answer from before such a change is not shown. */
-export function useWhatIf(query = ""): Prediction {
+export function useWhatIf(query = "", circumstances = ""): Prediction {
   const hosts = cluster.use()?.hosts.map(({ node }) => [node.Status.State, node.Spec.Availability, node.ManagerStatus?.Reachability]);
-  const state = [query, hosts, problems.use().value?.Problems.map((it) => it.ID)].join();
+  const state = [query, circumstances, hosts, problems.use().value?.Problems.map((it) => it.ID)].join();
   const version = `${state} ${useTicks(INTERVAL)}`;
   const loaded = useGet<WhatIf>(useRight("examine") ? `/swarm/what-if${query}` : undefined, version);
   const isCurrent = !loaded.error && typeof loaded.version === "string" && loaded.version.startsWith(`${state} `);
