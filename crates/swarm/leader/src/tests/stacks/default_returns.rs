@@ -93,6 +93,39 @@ fn a_task_that_was_told_to_start_counts_as_started() {
 }
 
 #[test]
+fn a_task_that_the_history_has_lost_counts_as_started() {
+    let mut h = start_newest();
+    let cluster = h.store.cluster().unwrap();
+    let (if_version, mut spec) = (cluster.meta.version, cluster.spec.clone());
+    spec.task_history_limit = 1;
+    h.write(vec![Change::UpdateCluster {
+        if_version,
+        spec,
+        worker_token: None,
+        manager_token: None,
+    }]);
+    deploy(&mut h, &[app("web", "v1")], &[]);
+    let mut crashing = db("exits");
+    std::sync::Arc::make_mut(&mut crashing.task).restart = Some(model::task::RestartPolicy {
+        delay: Some(LONG * 100),
+        ..Default::default()
+    });
+    release(&mut h, &[pending("web"), crashing]);
+    h.advance(LONG * 20);
+    assert_eq!(obstacle(&h), "shop_db has started with its data");
+}
+
+#[test]
+fn it_stays_while_the_stack_is_restored() {
+    let mut h = restores::shop_with_volume();
+    release(&mut h, &[pending("web")]);
+    let step = restores::step(&h, 1, 1, model::stack::RestorePhase::Copying);
+    h.execute(step).unwrap();
+    h.advance(LONG * 20);
+    assert_eq!(obstacle(&h), "the stack is being restored");
+}
+
+#[test]
 fn it_returns_only_to_a_revision_that_has_succeeded() {
     let mut h = start_newest();
     release(&mut h, &[app("web", "bad"), app("api", "v1")]);

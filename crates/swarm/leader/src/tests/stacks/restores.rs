@@ -3,7 +3,7 @@
 use super::*;
 use model::stack::{RestorePhase, RestoredVolume, StackRestore};
 
-fn shop_with_volume() -> Harness {
+pub(super) fn shop_with_volume() -> Harness {
     let mut h = crate::tests::routing::newest(&["a"]);
     h.set_volume_claims(true).unwrap();
     deploy(
@@ -14,7 +14,7 @@ fn shop_with_volume() -> Harness {
     h
 }
 
-fn step(h: &Harness, number: u64, step: u64, phase: RestorePhase) -> Write {
+pub(super) fn step(h: &Harness, number: u64, step: u64, phase: RestorePhase) -> Write {
     let volume = RestoredVolume::new("data".into(), "id".into(), "copy".into(), &"a".into());
     let restore = StackRestore {
         number,
