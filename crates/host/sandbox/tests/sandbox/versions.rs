@@ -136,7 +136,10 @@ pub(crate) async fn released_supervisor(binary: &Path, exec_root: &Path) -> Kill
         .unwrap();
     let child = KillOnDrop(child);
     let socket = exec_root.join("supervisor.sock");
-    eventually("the supervisor listens", || socket.exists()).await;
+    eventually("the supervisor listens", || {
+        std::os::unix::net::UnixStream::connect(&socket).is_ok()
+    })
+    .await;
     child
 }
 

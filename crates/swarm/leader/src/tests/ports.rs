@@ -101,7 +101,7 @@ fn a_network_is_in_use_only_by_its_own_services_and_by_containers_on_nodes_that_
     }]);
     check(
         h.execute(Write::RemoveNetwork(network.id.clone())),
-        "container x on node c",
+        "container x on node host-c",
     );
     h.cut_off("c");
     check(h.execute(Write::RemoveNetwork(network.id.clone())), "");
