@@ -73,6 +73,9 @@ pub struct ContainerSpec {
     /// All volumes that it writes to, since any of them may get a lease later.
     #[serde(default)]
     pub leases: Vec<crate::VolumeLease>,
+    /// The gate that it is behind, if it takes part in [output commit](crate::gate).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gate: Option<Gate>,
     /// Whether the root (not the mounts on it) is read-only.
     #[serde(default)]
     pub readonly_root: bool,
@@ -160,6 +163,15 @@ pub struct ContainerSpec {
     /// How the supervisor stops the container when no daemon does.
     #[serde(default)]
     pub stop: StopRule,
+}
+
+/// What the supervisor needs to put a container with [`Network::Joined`] behind a gate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gate {
+    /// The file with its stack's marks.
+    pub marks: PathBuf,
+    /// The client's descriptor of the socket that gets the container's packets. It stays open until the start is answered.
+    pub queue: i32,
 }
 
 fn default_shm_size() -> u64 {
@@ -643,6 +655,7 @@ impl ContainerSpec {
             readonly_paths: None,
             mounts: Vec::new(),
             leases: Vec::new(),
+            gate: None,
             readonly_root: false,
             volatile: false,
             init: false,

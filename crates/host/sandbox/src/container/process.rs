@@ -346,6 +346,9 @@ fn drop_privileges(
         FilterChoice::Custom(filter) => seccomp::install(filter),
     };
     filtered.context(|| "cannot install the seccomp filter")?;
+    if plan.spec.gate.is_some() {
+        seccomp::install(&seccomp::gate_filter()).context(|| "cannot refuse packet sockets")?;
+    }
     capabilities::limit_bounding_set(kept).context(|| "cannot limit the capabilities")?;
     user::apply(user).context(|| format!("cannot become user {}:{}", user.uid, user.gid))?;
     capabilities::apply(kept).context(|| "cannot set the capabilities")

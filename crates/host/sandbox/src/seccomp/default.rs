@@ -42,6 +42,27 @@ pub(super) fn compile(capabilities: CapabilitySet) -> Vec<sock_filter> {
     rules::compile(&rules).expect("the profile is known and fits")
 }
 
+/// A further filter for a container behind a gate. It refuses the sockets whose packets bypass netfilter.
+pub(super) fn without_packet_sockets() -> Vec<sock_filter> {
+    /// The old way to get a packet socket, as a type of `AF_INET`.
+    const SOCK_PACKET: u64 = 10;
+    const TYPE_MASK: u64 = 0xf;
+    let every = Abis {
+        compat: true,
+        x32: true,
+    };
+    let mut rules = Rules::new(ALLOW, every);
+    let mut by_type = first_is(libc::AF_INET as u32, EPERM);
+    by_type.conditions.push(Condition {
+        argument: 1,
+        comparison: Comparison::Masked(TYPE_MASK),
+        value: SOCK_PACKET,
+    });
+    let [packet, xdp] = [libc::AF_PACKET, libc::AF_XDP].map(|it| first_is(it as u32, EPERM));
+    rules.add("socket", &[packet, xdp, by_type]);
+    rules::compile(&rules).expect("the profile is known and fits")
+}
+
 /// Matches if the first argument has this value. Only 32 bits count, because these calls take an `int`.
 fn first_is(value: u32, action: u32) -> Alternative {
     first(u32::MAX, value, action)
@@ -146,6 +167,29 @@ mod tests {
             EPERM
         );
         assert_eq!(check(DEFAULT, libc::SYS_socket, libc::AF_ALG as u64), EPERM);
+    }
+
+    #[test]
+    fn a_member_of_a_gate_gets_raw_sockets_but_no_packet_sockets() {
+        let program = without_packet_sockets();
+        let call = |number, arguments: [i32; 2]| {
+            run(
+                &program,
+                NATIVE.arch,
+                number as u32,
+                &arguments.map(|it| it as u64),
+            )
+        };
+        for (arguments, action) in [
+            ([libc::AF_PACKET, libc::SOCK_RAW], EPERM),
+            ([libc::AF_XDP, libc::SOCK_RAW], EPERM),
+            ([libc::AF_INET, 10 | libc::SOCK_CLOEXEC], EPERM),
+            ([libc::AF_INET, libc::SOCK_RAW], ALLOW),
+            ([libc::AF_UNIX, libc::SOCK_STREAM], ALLOW),
+        ] {
+            assert_eq!(call(libc::SYS_socket, arguments), action, "{arguments:?}");
+        }
+        assert_eq!(call(libc::SYS_fchmodat2, [0; 2]), ALLOW);
     }
 
     #[test]

@@ -55,6 +55,14 @@ impl DefaultFilters {
     }
 }
 
+/// The further filter of a container behind a gate.
+pub(crate) fn gate_filter() -> Filter {
+    Filter {
+        program: default::without_packet_sockets(),
+        flags: SPEC_ALLOW,
+    }
+}
+
 /// Installs a filter for this thread and all its children. Needs CAP_SYS_ADMIN or no_new_privs.
 pub(crate) fn install(filter: &Filter) -> io::Result<()> {
     let program = &filter.program;

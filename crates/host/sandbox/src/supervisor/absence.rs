@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::server::Server;
 use crate::state::FreezeEnd;
+use crate::state::Status;
 use crate::stopping::{ABSENCE_LIMIT, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, StopRule};
 
 /// Tracks which containers to stop without a daemon, and when.
@@ -106,7 +107,7 @@ impl Server {
 
     /// Whether all containers have exited and any connected daemon has acknowledged the exits.
     fn has_closed(&self) -> bool {
-        let live = self.containers.values().any(|c| c.live.is_some());
+        let live = self.containers.values().any(|c| c.live.is_some()) || self.gates.keeps_exits();
         let acknowledged = self.connections.is_empty() || self.containers.is_empty();
         !live && acknowledged
     }
@@ -116,6 +117,8 @@ impl Server {
         self.end_timed_freezes(FreezeEnd::Stopped, |_| true);
         for (number, container) in &mut self.containers {
             let Some(live) = &mut container.live else {
+                // Its exit may be waiting at a gate.
+                self.absence.kills.insert((now, *number));
                 continue;
             };
             let rule = live.plan.spec.stop;
@@ -140,7 +143,7 @@ impl Server {
 
     fn kill_overdue(&mut self, number: u64) {
         let container = self.containers.get(&number);
-        let live = container.filter(|container| container.live.is_some());
+        let live = container.filter(|it| !matches!(it.state.status, Status::Exited(_)));
         if let Some(id) = live.map(|container| container.state.id.clone())
             && let Err(refusal) = self.kill_all(&id)
         {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use super::container::ReadAgain;
@@ -10,6 +11,7 @@ use super::launch::StreamEnds;
 use super::poller::Token;
 use super::server::{Answer, Server};
 use super::streams::{Client, Shared, Sink, Streams};
+use crate::gate::{Marks, poll_pause};
 use crate::protocol::{Refusal, RefusalKind, Reply, Target};
 use crate::streams::{Process, StreamName, TerminalSize, Wanted};
 use crate::sys;
@@ -23,6 +25,9 @@ pub(super) struct AllStreams {
     open: HashMap<u64, Streams>,
     /// The streams that may have data to move.
     due: BTreeSet<u64>,
+    /// The streams whose output waits at a gate, and when the last of them began to wait.
+    gated: BTreeSet<u64>,
+    last_gated: Option<Instant>,
     /// The streams of exited sessions, with the time at which their clients are disconnected.
     lingering: VecDeque<(Instant, u64)>,
     /// Clients that attached before their process started, each under its own number.
@@ -46,8 +51,9 @@ impl AllStreams {
         if !self.due.is_empty() {
             return Some(Duration::ZERO);
         }
-        let (at, _) = self.lingering.front()?;
-        Some(at.saturating_duration_since(Instant::now()))
+        let lingering = self.lingering.front().map(|it| it.0 - Instant::now());
+        let gated = self.last_gated.map(|it| poll_pause(it.elapsed()));
+        lingering.into_iter().chain(gated).min()
     }
 }
 
@@ -59,8 +65,9 @@ impl Server {
         target: Option<Target>,
         ends: StreamEnds,
         sink: Sink,
+        marks: Option<Rc<Marks>>,
     ) {
-        let mut streams = Streams::new(number, ends, sink, &self.poller);
+        let mut streams = Streams::new(number, ends, sink, marks, &self.poller);
         let early = &mut self.streams.early;
         for (_, (_, client)) in
             early.extract_if(|_, (awaited, _)| Some(&*awaited) == target.as_ref())
@@ -96,12 +103,22 @@ impl Server {
             self.with_streams(number, Streams::dismiss_clients);
             self.streams.wake(number);
         }
+        let AllStreams { due, gated, .. } = &mut self.streams;
+        due.append(gated);
+        self.streams.last_gated = None;
         for number in std::mem::take(&mut self.streams.due) {
             match self.with_streams(number, Streams::pump) {
                 Some(ReadAgain::Now) => self.streams.wake(number),
                 Some(ReadAgain::Ended) => drop(self.streams.open.remove(&number)),
                 Some(ReadAgain::Later) | None => {}
             }
+            let since = self
+                .streams
+                .open
+                .get(&number)
+                .and_then(Streams::gated_since);
+            self.streams.gated.extend(since.and(Some(number)));
+            self.streams.last_gated = self.streams.last_gated.max(since);
         }
     }
 

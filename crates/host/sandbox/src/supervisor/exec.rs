@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::container::{Outcome, ReadAgain, Requester, Start, silent_failure};
+use super::gating::End;
 use super::launch::LaunchedExec;
 use super::poller::Token;
 use super::server::{Answer, Server};
@@ -160,7 +161,9 @@ impl Server {
             container: queued.id,
             process: Process::Session(id),
         });
-        self.open_streams(number, target, joined.ends, sink);
+        // Without a session, only the daemon gets the output, and waits for the gate itself.
+        let marks = target.as_ref().and(self.gates.marks(container));
+        self.open_streams(number, target, joined.ends, sink, marks);
         if exec.session.is_none() {
             self.exec_turns.take(number, Instant::now());
         }
@@ -271,9 +274,9 @@ impl Server {
             return self.reply(requester, Err(refusal));
         }
         let exit_code = sys::exit_code(status);
-        if let Some(id) = &exec.session {
+        if let Some(id) = exec.session {
             self.let_streams_linger(number);
-            return self.session_ended(id, exit_code);
+            return self.report_end(exec.number, End::Session { id, exit_code });
         }
         let (output, truncated) = match self.finish_streams(number) {
             Sink::First {

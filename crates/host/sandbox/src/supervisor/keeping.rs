@@ -96,7 +96,7 @@ impl Server {
         if sockets.is_empty() || !self.connections.is_empty() || self.resolver.is_some() {
             return;
         }
-        match resolver::Process::start(supervisor_dirs::exec_root(&self.dir), &sockets) {
+        match resolver::start(supervisor_dirs::exec_root(&self.dir), &sockets) {
             Ok(process) => self.resolver = Some(process),
             Err(error) => eprintln!("names are not resolved until a daemon runs: {error}"),
         }

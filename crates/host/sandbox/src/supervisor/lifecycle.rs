@@ -15,6 +15,7 @@ use crate::{sys, systemd};
 
 use super::container::{Container, Live, Outcome, ReadAgain, Requester, Start, silent_failure};
 use super::fencing;
+use super::gating::End;
 use super::poller::Token;
 use super::server::{Queued, Server};
 use super::streams::Sink;
@@ -42,7 +43,7 @@ impl Server {
             return Err(Refusal::new(RefusalKind::SetupFailed, text));
         }
         if let Ok((number, earlier)) = self.find(&spec.id)
-            && earlier.live.is_none()
+            && matches!(earlier.state.status, Status::Exited(_))
             && earlier.state.run < spec.run
         {
             self.forget(number);
@@ -67,6 +68,8 @@ impl Server {
                 spec.log.path().display()
             ))
         })?;
+        let member = (self.join_gate(requester.connection, spec))
+            .map_err(|error| failed(format!("cannot put it behind its stack's gate: {error}")))?;
         let mut state = ContainerState {
             id: spec.id.clone(),
             run: spec.run,
@@ -105,7 +108,9 @@ impl Server {
             true => Sink::Nothing,
             false => Sink::Log(log, Default::default()),
         };
-        self.open_streams(number, Some(target), launched.ends, sink);
+        self.gates.members.extend(member.map(|it| (number, it)));
+        let marks = self.gates.marks(number);
+        self.open_streams(number, Some(target), launched.ends, sink, marks);
         self.insert(number, state, Box::new(live));
         if deadline.is_some() {
             self.enforce_leases();
@@ -225,6 +230,8 @@ impl Server {
                     true => self.exec_child_ended(number, pid, status),
                     false => self.ended(number, status),
                 }
+            } else {
+                self.helper_ended(pid);
             }
         }
     }
@@ -257,9 +264,17 @@ impl Server {
         {
             eprintln!("processes of {} may be left: {error}", group.name());
         }
+        container.state.frozen = false;
+        let exit = Exit {
+            run: container.state.run,
+            exit_code: sys::exit_code(status),
+            oom_killed,
+            finished_at: sys::now(),
+            error: live.stopped.unwrap_or_default().into(),
+        };
         self.remove_group(group);
         match live.start.take() {
-            None => self.exited(number, status, oom_killed, &live),
+            None => self.report_end(number, End::Container(exit)),
             Some(start) => {
                 self.start_turns.release(number);
                 let refusal = match start.outcome() {
@@ -273,17 +288,9 @@ impl Server {
         }
     }
 
-    fn exited(&mut self, number: u64, status: i32, oom_killed: bool, live: &Live) {
+    pub(super) fn exited(&mut self, number: u64, exit: Exit) {
         let Some(container) = self.containers.get_mut(&number) else {
             return;
-        };
-        container.state.frozen = false;
-        let exit = Exit {
-            run: container.state.run,
-            exit_code: sys::exit_code(status),
-            oom_killed,
-            finished_at: sys::now(),
-            error: live.stopped.unwrap_or_default().into(),
         };
         container.state.status = Status::Exited(exit.clone());
         if let Err(error) = self.records.write(&container.state) {

@@ -10,12 +10,13 @@
 //!            container in-memory state: the validated spec, the setup report
 //! execs      exec      processes in running containers; sessions: those that outlive a daemon
 //! I/O        streams   one process's streams, log and clients; attaching: the streams of all processes
+//!            gating    keeps the output and the exits of a gate's members until their writes are confirmed
 //! stopping   absence   stops containers after a long daemon absence or at host shutdown
 //!            idle      exits when the supervisor is no longer needed
 //! ```
 //!
 //! It sleeps in epoll without a timeout, with three exceptions: every few milliseconds while a cgroup cannot be removed
-//! yet, at a deadline in `absence`, `timed_freeze` or `turns`, and once a second while it has neither a container nor a
+//! yet, at a deadline in `absence`, `gating`, `timed_freeze` or `turns`, and once a second while it has neither a container nor a
 //! daemon. Everything that may block for long runs in the child.
 
 mod absence;
@@ -25,6 +26,7 @@ mod container;
 mod exec;
 mod fencing;
 mod freezing;
+mod gating;
 mod idle;
 mod keeping;
 mod launch;

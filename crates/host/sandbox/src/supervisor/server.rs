@@ -16,6 +16,7 @@ use super::connection::Connection;
 use super::container::{Container, Requester};
 use super::exec::{Exec, QueuedExec};
 use super::fencing::LeaseTimer;
+use super::gating::Gates;
 use super::idle::{Idle, Verdict};
 use super::keeping::{AcceptMode, Kept};
 use super::launch::Launcher;
@@ -72,12 +73,13 @@ pub(super) struct Server {
     /// The cgroups that could not be removed yet, with the number of attempts.
     pub(super) removals: Vec<(Group, u32)>,
     pub(super) absence: Absence,
+    pub(super) gates: Gates,
     pub(super) timed_freezes: Vec<TimedFreeze>,
     pub(super) lease_timer: LeaseTimer,
     idle: Idle,
     pub(super) kept: Kept,
     /// It runs only while no daemon is connected.
-    pub(super) resolver: Option<crate::resolver::Process>,
+    pub(super) resolver: Option<crate::helper::Helper>,
     /// This process's executable.
     program: Option<FileIdentity>,
     /// The counter that numbers connections and containers.
@@ -126,6 +128,7 @@ impl Server {
             streams: AllStreams::default(),
             removals: Vec::new(),
             absence: Absence::default(),
+            gates: Gates::default(),
             timed_freezes: Vec::new(),
             idle,
             kept: Kept::new(),
@@ -157,6 +160,7 @@ impl Server {
                 self.check_timed_freezes(now),
                 self.check_absence(),
                 self.continue_kills(now),
+                self.check_gates(now),
                 (!self.queue.is_empty()).then(|| self.start_turns.wait(now)),
                 self.next_exec().map(|_| self.exec_turns.wait(now)),
                 self.idle_pause(),
@@ -183,6 +187,7 @@ impl Server {
         let runs = |container: &Container| container.live.is_some();
         let needed = !self.connections.is_empty()
             || !self.queue.is_empty()
+            || self.gates.keeps_exits()
             || self.containers.values().any(runs);
         match self.idle.judge(needed, Instant::now()) {
             Verdict::Stay => None,
@@ -463,7 +468,10 @@ impl Server {
     }
 
     fn signal_init(&mut self, id: &str, signal: i32) -> Answer {
-        let (number, _) = self.find(id)?;
+        let (number, container) = self.find(id)?;
+        if signal == libc::SIGKILL && container.live.is_none() {
+            self.kill_waiting_ends(number);
+        }
         let Some(container) = self.containers.get_mut(&number) else {
             return Ok(Reply::Done);
         };
@@ -522,7 +530,7 @@ impl Server {
         if container.state.run > run {
             return Ok(Reply::Done);
         }
-        if container.live.is_some() {
+        if !matches!(container.state.status, Status::Exited(_)) {
             let text = format!("container {id} has not exited");
             return Err(Refusal::new(RefusalKind::Conflict, text));
         }
@@ -531,6 +539,7 @@ impl Server {
     }
 
     pub(super) fn forget(&mut self, number: u64) {
+        self.gates.members.remove(&number);
         if let Some(container) = self.containers.remove(&number) {
             self.by_id.remove(&container.state.id);
             if let Err(error) = self.records.remove(&container.state.id) {
@@ -546,7 +555,7 @@ impl Server {
         let live = self
             .containers
             .values()
-            .filter(|c| c.live.is_some())
+            .filter(|c| !matches!(c.state.status, Status::Exited(_)))
             .count();
         if live > 0 || !self.queue.is_empty() {
             let text = format!("{live} containers are running: stop them first");

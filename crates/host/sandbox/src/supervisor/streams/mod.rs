@@ -5,9 +5,12 @@
 //! the process has read its input. The kernel's buffers thus apply backpressure to the faster side.
 
 mod client;
+mod gated;
 mod sink;
 
 use std::os::fd::{AsFd, OwnedFd};
+use std::rc::Rc;
+use std::time::Instant;
 
 use rustix::event::PollFlags;
 use rustix::io::Errno;
@@ -19,8 +22,10 @@ use super::container::ReadAgain;
 use super::launch::StreamEnds;
 use super::poller::{self, Poller, Token};
 use crate::container::console;
+use crate::gate::Marks;
 use crate::streams::{StreamName, TerminalSize};
 use client::Input;
+use gated::Gated;
 
 /// The number of terminal reads, each of at most 4 KiB, before other streams get a turn.
 const TERMINAL_READS_PER_TURN: u32 = 16;
@@ -52,10 +57,20 @@ pub(super) struct Streams {
     clients: Vec<Client>,
     /// Whether the process has exited.
     ended: bool,
+    /// Present for a member of a gate.
+    gated: Option<Gated>,
+    /// Whether the clients are dismissed as soon as no output waits at the gate.
+    dismisses: bool,
 }
 
 impl Streams {
-    pub(super) fn new(number: u64, ends: StreamEnds, sink: Sink, poller: &Poller) -> Streams {
+    pub(super) fn new(
+        number: u64,
+        ends: StreamEnds,
+        sink: Sink,
+        marks: Option<Rc<Marks>>,
+        poller: &Poller,
+    ) -> Streams {
         for (fd, token) in [
             (&ends.stdin, Token::Streams(number)),
             (&ends.console, Token::Streams(number)),
@@ -75,6 +90,8 @@ impl Streams {
             sink,
             clients: Vec::new(),
             ended: false,
+            gated: marks.map(Gated::new),
+            dismisses: false,
         }
     }
 
@@ -109,14 +126,19 @@ impl Streams {
         self.take_terminal(shared.poller);
         let mut again = self.feed(shared);
         self.clients.iter_mut().for_each(Client::flush);
+        while let Some(piece) = self.gated.as_mut().and_then(Gated::release) {
+            self.deliver(piece.name, &piece.bytes, shared.entries);
+        }
         if self.terminal {
             again |= (0..TERMINAL_READS_PER_TURN)
                 .all(|_| self.has_room() && self.read(StreamName::Stdout, shared));
         } else if self.has_room() {
             self.read_ready(shared);
         }
-        let over = self.ended && self.ends.stdout.is_none() && self.ends.stderr.is_none();
-        if over {
+        let is_passed = self.gated_since().is_none();
+        let over =
+            self.ended && self.ends.stdout.is_none() && self.ends.stderr.is_none() && is_passed;
+        if over || (is_passed && std::mem::take(&mut self.dismisses)) {
             self.clients.iter_mut().for_each(Client::dismiss);
         }
         for client in self.clients.extract_if(.., |client| client.is_done()) {
@@ -148,11 +170,19 @@ impl Streams {
                 }
             }
         }
-        self.clients.iter_mut().for_each(Client::dismiss);
+        self.dismisses = self.gated_since().is_some();
+        if !self.dismisses {
+            self.clients.iter_mut().for_each(Client::dismiss);
+        }
     }
 
-    /// Closes the streams of an exited process, so that nothing else can write. Returns the sink with all the output.
-    /// Clients receive the rest at their own pace.
+    /// Since when output waits at the gate.
+    pub(super) fn gated_since(&self) -> Option<Instant> {
+        self.gated.as_ref()?.since()
+    }
+
+    /// Closes the streams of an exited process, so that nothing else can write. Returns the sink with all the output,
+    /// unless some still waits at the gate. Clients receive the rest at their own pace.
     pub(super) fn finish(&mut self, shared: &mut Shared<'_>) -> Sink {
         self.ended = true;
         self.take_terminal(shared.poller);
@@ -162,7 +192,10 @@ impl Streams {
         }
         close(&mut self.ends.stdin, shared.poller);
         close(&mut self.ends.console, shared.poller);
-        std::mem::take(&mut self.sink)
+        match self.gated_since() {
+            Some(_) => Sink::Nothing,
+            None => std::mem::take(&mut self.sink),
+        }
     }
 
     fn take_terminal(&mut self, poller: &Poller) {
@@ -191,7 +224,8 @@ impl Streams {
     }
 
     fn has_room(&self) -> bool {
-        !self.clients.iter().any(Client::is_behind)
+        let is_full = self.gated.as_ref().is_some_and(Gated::is_full);
+        !(self.clients.iter()).any(|it| it.is_behind() || (is_full && it.listens()))
     }
 
     /// Reads each ready pipe once. The poller reports those with more data again.
@@ -214,14 +248,7 @@ impl Streams {
         };
         match rustix::io::read(fd, &mut *shared.scratch) {
             Ok(count @ 1..) => {
-                let bytes = &shared.scratch[..count];
-                for client in &mut self.clients {
-                    client.queue(name, bytes);
-                    client.flush();
-                }
-                let delivered_to_client = self.clients.iter().any(Client::listens);
-                self.sink
-                    .write(name, bytes, delivered_to_client, shared.entries);
+                self.pass_on(name, &shared.scratch[..count], shared.entries);
                 return true;
             }
             Err(Errno::AGAIN) => {}
@@ -234,7 +261,26 @@ impl Streams {
 
     fn close_output(&mut self, name: StreamName, shared: &mut Shared<'_>) {
         close(self.output(name), shared.poller);
-        self.sink.end(name, shared.entries);
+        self.pass_on(name, &[], shared.entries);
+    }
+
+    /// No bytes mean the end of the stream.
+    fn pass_on(&mut self, name: StreamName, bytes: &[u8], entries: &mut Vec<u8>) {
+        if !self.gated.as_mut().is_some_and(|it| it.keep(name, bytes)) {
+            self.deliver(name, bytes, entries);
+        }
+    }
+
+    fn deliver(&mut self, name: StreamName, bytes: &[u8], entries: &mut Vec<u8>) {
+        if bytes.is_empty() {
+            return self.sink.end(name, entries);
+        }
+        for client in &mut self.clients {
+            client.queue(name, bytes);
+            client.flush();
+        }
+        let delivered_to_client = self.clients.iter().any(Client::listens);
+        self.sink.write(name, bytes, delivered_to_client, entries);
     }
 
     /// Writes some of each client's input to the process. Returns whether more may be available immediately.
