@@ -18,6 +18,7 @@ use rustix::io::Errno;
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, UnmountFlags, fsconfig_create, fsmount, fsopen,
 };
+use sandbox::gate::Marks;
 use sandbox::systemd::{in_own_scope, warn_of_missing_scope};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,7 @@ enum Call {
     Stream(String),
     Flush(String),
     Changes(Option<Mark>),
+    Join { marks: PathBuf, key: u64 },
 }
 
 /// The state that a server reports to the daemon.
@@ -73,6 +75,9 @@ pub struct Status {
     pub mostly_waits: bool,
     /// How long the writers have waited, and for what.
     pub waits: Waits,
+    /// The ID of the marks whose gate it has joined, or 0. `None` for a server of 0.7.0, which knows no gates.
+    #[serde(default)]
+    pub gate: Option<u64>,
 }
 
 /// Totals of commits and of waiting times since a server's start.
@@ -89,6 +94,12 @@ pub struct Waits {
     /// The other changes that have waited for them. Servers of 0.6.0 do not count these.
     #[serde(default)]
     pub changes: u64,
+    /// The changes and syncs that were answered early, because the stack's output waits for them instead.
+    #[serde(default)]
+    pub early: u64,
+    /// The time that the packets of that stack have waited.
+    #[serde(default)]
+    pub gate: Duration,
 }
 
 /// A line that answers [`Call::Flush`]. It is `None` while the flush goes on, and has the result at the end.
@@ -298,6 +309,16 @@ impl Server {
         Ok(serde_json::from_slice(&line)?)
     }
 
+    /// Makes a server that [knows gates](Status::gate) join that of these marks, in which the volume has this key.
+    ///
+    /// # Errors
+    /// When the server does not answer, or cannot open the marks.
+    pub fn join(&self, marks: &Path, key: u64) -> io::Result<()> {
+        let marks = marks.to_owned();
+        let socket = self.call(&Call::Join { marks, key })?;
+        receive::<Result<(), String>>(BufReader::new(socket))?.map_err(io::Error::other)
+    }
+
     /// Opens the stream of changes for a standby. Its [`crate::Replica`] reads from this socket.
     ///
     /// # Errors
@@ -355,6 +376,10 @@ fn answer(
     let thread = std::thread::Builder::new();
     let spawned = match call {
         Call::Exchange(order) => return send(&socket, &volume.exchange(order)),
+        Call::Join { marks, key } => {
+            let joined = Marks::open(&marks).map(|it| volume.join(it, key));
+            return send(&socket, &joined.map_err(|it| it.to_string()));
+        }
         Call::Changes(since) => thread.spawn(move || send(&socket, &volume.changes(since))),
         Call::Stream(standby) => thread.spawn(move || {
             send(&socket, &())?;

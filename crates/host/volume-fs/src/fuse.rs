@@ -132,7 +132,7 @@ impl FileSystem {
         config.n_threads = Some(THREADS);
         let own = FileSystem {
             volume,
-            pool: Pool::new()?,
+            pool: Pool::default(),
             syncs: AtomicUsize::new(0),
             capability_remover: AtomicU32::new(0),
         };

@@ -13,6 +13,8 @@
 //! directory goes through the primary's states, with the same syncs, and a power cut leaves there what it could leave on the
 //! primary.
 //!
+//! With [output commit](gated), a writer may get its answer first. The stream then tells the standby what it must not reorder.
+//!
 //! Neither a volume nor a stream is trusted. Each name is opened alone, without following a symlink or entering a mount.
 //!
 //! The kernel caches names, attributes and pages without a time limit, and keeps the locks. So nothing else may write to the
@@ -29,6 +31,7 @@ mod cover;
 mod disk_watch;
 mod end;
 mod fuse;
+mod gated;
 mod link;
 mod missed;
 pub mod outbox;
@@ -46,5 +49,6 @@ mod wire;
 pub use control::{Server, Status, Waits};
 pub use disk_watch::DiskWatch;
 pub use end::Failure;
+pub use gated::volume_key;
 pub use process::{COMMAND, main, open_device};
-pub use replica::{Comparisons, DAMAGED, Replica, Urgency};
+pub use replica::{Comparisons, DAMAGED, Progress, Replica, Urgency};

@@ -2,8 +2,9 @@
 
 use crate::catch_up::{self, Listing};
 use crate::compare;
+use crate::gated::Gated;
 use crate::outbox::{Outbox, Queue};
-use crate::volume::Volume;
+use crate::volume::{Streams, Volume};
 use crate::wire::{self, Answer, Hello, Record};
 use isolation::lock;
 use rustix::io::Errno;
@@ -41,7 +42,8 @@ pub(crate) fn serve(
     mut socket: &UnixStream,
     report: impl FnOnce(Errno) + Send + 'static,
 ) -> io::Result<()> {
-    let hello = wire::read_greeting::<Hello>(&mut socket)?;
+    let (hello, revision) = wire::read_greeting::<Hello>(&mut socket)?;
+    let has_barriers = revision >= wire::OUTPUT_COMMIT;
     if hello.version != wire::VERSION {
         return Err(wire::invalid("it has another version"));
     }
@@ -52,13 +54,15 @@ pub(crate) fn serve(
         // A standby that has lost records it had confirmed cannot resume. Its disk may have been restored from a snapshot.
         let queue = outbox
             .queue(session)
-            .filter(|it| it.last_applied <= hello.applied)?;
+            .filter(|it| it.last_applied <= hello.applied)
+            .filter(|it| has_barriers || !it.needs_barriers(hello.applied))?;
+        queue.has_barriers = has_barriers;
         queue.resume(hello.applied, now);
         Some((session, queue.connection))
     });
     let (session, connection) = match resumed {
         Some(resumed) => resumed,
-        None => (begin(volume, standby, &hello, report)?, 0),
+        None => (begin(volume, standby, &hello, has_barriers, report)?, 0),
     };
     socket.write_all(&wire::greeting(&session))?;
     let link = Link {
@@ -67,10 +71,13 @@ pub(crate) fn serve(
         session,
         connection,
     };
+    link.connect()?;
     let end = |ended: io::Result<()>| ended.and(socket.shutdown(Shutdown::Both));
     std::thread::scope(|scope| {
         scope.spawn(|| end(link.send()));
-        end(link.receive())
+        let ended = end(link.receive());
+        link.disconnect();
+        ended
     })
 }
 
@@ -78,12 +85,17 @@ fn begin(
     volume: &Arc<Volume>,
     standby: &str,
     hello: &Hello,
+    has_barriers: bool,
     report: impl FnOnce(Errno) + Send + 'static,
 ) -> io::Result<u64> {
     let (session, mut editor) = (crate::process::random()?, volume.edit());
     let mut streams = lock(&volume.streams);
     let queue = streams.outbox.begin(standby, session, volume.now());
-    queue.ok_or(Errno::ACCESS)?;
+    queue.ok_or(Errno::ACCESS)?.has_barriers = has_barriers;
+    streams
+        .gated
+        .iter_mut()
+        .for_each(Gated::repeat_dependencies);
     let earlier = hello.session.filter(|earlier| {
         let missed = streams.missed.get(earlier);
         missed.is_some_and(|it| it.standby == standby && it.covers(hello))
@@ -103,6 +115,24 @@ impl Link<'_> {
             .queue(self.session)
             .filter(|it| it.connection == self.connection)
             .ok_or(Errno::CANCELED)?)
+    }
+
+    fn connect(&self) -> io::Result<()> {
+        let Streams { outbox, gated, .. } = &mut *lock(&self.volume.streams);
+        let queue = self.queue(outbox)?;
+        queue.is_connected = true;
+        queue.drop_dependencies(
+            |other| gated.as_ref().is_some_and(|it| it.is_open(other)),
+            |number| wire::frame(&(number, Record::Ping)),
+        );
+        Ok(())
+    }
+
+    /// Makes the writers wait again.
+    fn disconnect(&self) {
+        self.volume.update(|outbox, _| {
+            (self.queue(outbox).into_iter()).for_each(|it| it.is_connected = false);
+        });
     }
 
     fn send(&self) -> io::Result<()> {
@@ -134,8 +164,17 @@ impl Link<'_> {
 
     fn receive(&self) -> io::Result<()> {
         let (mut input, mut buffer) = (BufReader::new(self.socket), Vec::new());
+        // The record after all early answers, once the standby is leaving.
+        let mut last = None;
         loop {
             let answer = wire::read(&mut input, &mut buffer)?;
+            if matches!(answer, Answer::Leaving) {
+                self.disconnect();
+                last = Some(self.volume.send(Some(self.session), &Record::Ping));
+                self.volume.wake_senders();
+            }
+            let has_all = |last: &mut u64| matches!(answer, Answer::Applied(it) if it >= *last);
+            let is_drained = last.take_if(has_all).is_some();
             let begun = self.volume.update(|outbox, now| {
                 let queue = self.queue(outbox)?;
                 match answer {
@@ -145,6 +184,7 @@ impl Link<'_> {
                         queue.needed.push(range)
                     }
                     Answer::Needs(_) => return Err(wire::invalid("it asks for too much")),
+                    Answer::Leaving => {}
                     Answer::Wants(wanted) => {
                         let old = std::mem::replace(&mut queue.comparison, wanted);
                         return Ok(wanted.filter(|_| wanted != old));
@@ -152,6 +192,9 @@ impl Link<'_> {
                 }
                 Ok(None)
             })?;
+            if is_drained {
+                self.volume.send(Some(self.session), &Record::Drained);
+            }
             if let Some(comparison) = begun {
                 let (volume, session) = (Arc::clone(self.volume), self.session);
                 std::thread::spawn(move || compare::run(&volume, session, comparison));

@@ -17,9 +17,11 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
+pub use crate::wire::Dependency;
 pub use queue::{Kind, Queue};
 
 use serde::{Deserialize, Serialize};
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -203,6 +205,38 @@ impl Outbox {
     pub fn delays_changes(&self, now: Duration, precedes_commit: bool) -> bool {
         (self.replication().is_some_and(|it| it.each_write) && !precedes_commit)
             || !self.all_awaited(|queue| queue.keeps_up(now))
+    }
+
+    /// Whether a writer behind a gate may get its answer before the standbys have its record. Nothing leaves the stack until
+    /// they have, so it must be likely that they will soon.
+    pub fn may_answer_early(&self, now: Duration) -> bool {
+        let fits =
+            |it: &Replication| it.each_write && !it.needs_standby && !it.list.standbys.is_empty();
+        self.replication().is_some_and(fits)
+            && self.all_awaited(|it| it.has_barriers && it.is_connected && it.keeps_up(now))
+    }
+
+    /// The last record that [is confirmed](Self::is_confirmed) and has only confirmed changes before it. A sync counts once it
+    /// has begun, because only its barrier is awaited.
+    pub fn confirmed(&self) -> Option<u64> {
+        let last = Cell::new(self.last_number);
+        let note = |queue: &Queue| {
+            let next = queue.next_unapplied();
+            last.set(last.get().min(next.map_or(u64::MAX, |it| it - 1)));
+            queue.has(0)
+        };
+        self.all_awaited(note).then(|| last.get())
+    }
+
+    /// Makes all further records have numbers above this one. Returns the number of the last record.
+    pub(crate) fn continue_after(&mut self, number: u64) -> u64 {
+        self.last_number = self.last_number.max(number);
+        self.last_number
+    }
+
+    /// Ends the sessions for which `is_ended` is true.
+    pub(crate) fn end_where(&mut self, is_ended: impl Fn(&Queue) -> bool) {
+        self.queues.retain(|_, it| !is_ended(it));
     }
 
     /// Whether a standby that answers is so far behind that even writes which do not wait for it should slow down.

@@ -167,8 +167,24 @@ fn work(directory: &Path, content: &Path) -> io::Result<()> {
     // parent's death, and the main thread must keep that signal.
     let session = thread::spawn(move || session.run());
     writeln!(io::stdout())?;
+    let mut urges = None;
     for period in (1_u64..).take_while(|_| !session.is_finished()) {
-        thread::sleep(PERIOD);
+        let end = Instant::now() + PERIOD;
+        while let left = end - Instant::now()
+            && !left.is_zero()
+        {
+            // Whatever waits at the gate makes the senders send what they have.
+            match volume.marks() {
+                Some(marks) => {
+                    let seen = marks.urges().count();
+                    if urges.replace(seen) != Some(seen) {
+                        volume.wake_senders();
+                    }
+                    marks.urges().wait(seen, left);
+                }
+                None => thread::sleep(left),
+            }
+        }
         volume.release_killed();
         if period.is_multiple_of(TRIM_PERIODS) {
             sandbox::trim_heap();

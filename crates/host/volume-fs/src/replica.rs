@@ -12,6 +12,7 @@
 mod comparisons;
 mod damage;
 mod patch;
+mod progress;
 mod rebuild;
 mod room;
 mod session;
@@ -21,6 +22,7 @@ mod tests;
 
 pub use comparisons::{Comparisons, Urgency};
 pub use damage::DAMAGED;
+pub use progress::Progress;
 
 use crate::link::{BUFFER, PING};
 use crate::pool::Pool;
@@ -28,11 +30,12 @@ use crate::tree;
 use crate::wire::{self, Answer, Comparison, Hello, Record};
 use isolation::lock;
 use session::{Session, Unsynced};
+use std::collections::BTreeSet;
 use std::io::{self, BufReader, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Condvar, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 /// A connection that is silent for this long is given up. A new one recovers sooner, because TCP repeats lost packets after
@@ -47,6 +50,8 @@ pub struct Replica {
     paths: CopyPaths,
     session: Option<Session>,
     comparisons: Arc<Comparisons>,
+    /// The other streams of this host, and the key of this one's volume.
+    beside: (Arc<Progress>, u64),
 }
 
 struct CopyPaths {
@@ -65,6 +70,9 @@ struct Answers {
     /// Held during the sync for a [`Record::SyncAll`]. That sync may take over the files of a later one, which must not be
     /// confirmed before it ends.
     syncing: Mutex<()>,
+    /// The syncs of single files that have not ended.
+    running: Mutex<BTreeSet<u64>>,
+    ended: Condvar,
 }
 
 impl Answers {
@@ -81,6 +89,22 @@ impl Answers {
             self.failure.get_or_init(|| error.into());
         }
         self.send(&Answer::Synced(number));
+        lock(&self.running).remove(&number);
+        self.ended.notify_all();
+    }
+
+    /// Waits for the end of a sync. Those of earlier connections have all ended.
+    fn await_sync(&self, number: u64, step: Step<'_>) -> io::Result<()> {
+        let runs = |all: &mut BTreeSet<u64>| all.contains(&number);
+        loop {
+            let waited = self
+                .ended
+                .wait_timeout_while(lock(&self.running), PING, runs);
+            if !waited.expect("a panic aborts").1.timed_out() {
+                return (self.failure.get()).map_or(Ok(()), |it| Err(it.kind().into()));
+            }
+            step()?;
+        }
     }
 }
 
@@ -99,6 +123,15 @@ impl Replica {
             paths: CopyPaths { content, scratch },
             session: None,
             comparisons: Arc::new(Comparisons::new()),
+            beside: Default::default(),
+        }
+    }
+
+    /// Keeps the stream of the volume `name` in order with the others that have this `progress`.
+    pub fn beside(self, progress: &Arc<Progress>, name: &str) -> Replica {
+        Replica {
+            beside: (Arc::clone(progress), crate::volume_key(name)),
+            ..self
         }
     }
 
@@ -157,10 +190,12 @@ impl Replica {
             failure: OnceLock::new(),
             unsynced: Mutex::default(),
             syncing: Mutex::default(),
+            running: Mutex::default(),
+            ended: Condvar::new(),
         });
         let work = || {
             tree::prepare_thread()?;
-            let pool = Pool::new()?;
+            let pool = Pool::default();
             let followed = self.follow(socket, similar, heard, &answers, &pool);
             let _ = socket.shutdown(Shutdown::Both);
             pool.finish();
@@ -202,8 +237,8 @@ impl Replica {
         };
         let greeted = (socket.write_all(&wire::greeting(&hello)))
             .and_then(|()| wire::read_greeting::<u64>(&mut input));
-        let id = match greeted {
-            Ok(id) => id,
+        let (id, revision) = match greeted {
+            Ok(greeting) => greeting,
             Err(error) if error.kind() == io::ErrorKind::Unsupported => return Err(error),
             Err(_) => return Ok(()),
         };
@@ -212,17 +247,39 @@ impl Replica {
             Some(session) if session.id == id => session,
             earlier => Session::begin(id, &self.paths, similar, earlier, ticket)?,
         };
-        let (mut answered, mut asked) = (Instant::now(), None);
+        let (mut answered, mut asked, mut has_barriers) = (Instant::now(), None, false);
+        let (progress, key) = self.beside.clone();
+        let entry = progress.enter(key, answers, revision >= wire::OUTPUT_COMMIT);
         while let Ok((number, record)) = wire::read::<(u64, Record<'_>)>(&mut input, &mut buffer) {
             heard()?;
             // A sync needs no `Applied` answer, because the answer at its end also confirms all records before it.
             let is_sync = matches!(record, Record::Sync { .. });
+            has_barriers |= matches!(record, Record::SyncEnded(_));
+            let is_drained = matches!(record, Record::Drained);
+            if !matches!(record, Record::Change(..)) {
+                session.end_batch()?;
+            }
+            if matches!(record, Record::After(other) if !entry.follow(other)) {
+                break;
+            }
             self.apply(&mut session, number, record, answers, pool)?;
             session.applied = session.applied.max(number);
-            if (input.buffer().is_empty() && !is_sync) || answered.elapsed() > PING / 10 {
+            if session.rebuild.is_none() {
+                entry.note_applied(session.applied);
+            }
+            let is_due = is_drained || answered.elapsed() > PING / 10;
+            if !is_due && wire::has_frame(input.buffer()) {
+                continue;
+            }
+            // With output commit, an answer may be waiting for a change before that sync.
+            if is_due || !is_sync || has_barriers {
                 answers.send(&Answer::Applied(session.applied));
                 answered = Instant::now();
             }
+            if is_drained {
+                entry.note_drained();
+            }
+            session.end_batch()?;
             session.patrol()?;
             let wanted = self.comparisons.heard();
             if session.rebuild.is_none() && asked.replace(wanted) != Some(wanted) {
@@ -232,6 +289,7 @@ impl Replica {
                 })));
             }
         }
+        session.end_batch()?;
         self.session = Some(session);
         Ok(())
     }
@@ -257,10 +315,12 @@ impl Replica {
         };
         let (tree, room) = (&mut session.tree, &mut session.room);
         match (record, &mut session.rebuild) {
-            (Record::Ping, _) => {}
+            (Record::Ping | Record::After(_) | Record::Drained, _) => {}
+            (Record::SyncEnded(sync), _) => answers.await_sync(sync, &mut step)?,
             (Record::Change(id, change), _) => session.change(id, change)?,
             (Record::Sync { id, only_data }, _) => {
                 let (file, answers) = (tree.open(id)?, Arc::clone(answers));
+                lock(&answers.running).insert(number);
                 pool.run(move || answers.end_sync(number, file.sync(only_data)));
             }
             (Record::SyncAll, _) => {

@@ -3,6 +3,7 @@
 use crate::catch_up::Listing;
 use crate::changes::{Changes, Mark, Tracker};
 use crate::control::{Status, Waits};
+use crate::gated::Gated;
 use crate::missed::Missed;
 use crate::outbox::{Kind, Order, Outbox};
 use crate::tree::{Handle, Tree};
@@ -13,6 +14,7 @@ use crate::wire::{self, Change, Id, Name, NewFile, Record};
 use isolation::lock;
 use rustix::fs::FallocateFlags;
 use rustix::io::{Errno, Result};
+use sandbox::gate::{Marks, network_of};
 use serde_bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -63,6 +65,7 @@ pub(crate) struct Streams {
     waits: Waits,
     /// The waits of changes. Those of syncs are left out, because no setting avoids them.
     share: WaitShare,
+    pub(crate) gated: Option<Gated>,
 }
 
 struct Waiter {
@@ -101,6 +104,7 @@ impl Volume {
                 changes: 0,
                 waits: Waits::default(),
                 share: WaitShare::default(),
+                gated: None,
             }),
             queued: Condvar::new(),
             answered: Condvar::new(),
@@ -133,7 +137,19 @@ impl Volume {
 
     /// Queues a record for one session, or else for all.
     pub(crate) fn send(&self, only: Option<u64>, record: &Record<'_>) -> u64 {
+        let mut streams = lock(&self.streams);
+        let gated = streams.gated.as_mut().filter(|_| only.is_none());
+        for other in gated.map(Gated::new_dependencies).unwrap_or_default() {
+            self.push(&mut streams, None, &Record::After(other));
+        }
+        self.push(&mut streams, only, record)
+    }
+
+    fn push(&self, streams: &mut Streams, only: Option<u64>, record: &Record<'_>) -> u64 {
         let (kind, urgency) = match record {
+            Record::SyncEnded(_) => (Kind::Barrier, size_of::<Record<'_>>()),
+            Record::After(other) => (Kind::After(*other), 0),
+            Record::Drained => (Kind::Barrier, BATCH),
             Record::Change(_, Change::Write { data, .. }) => (Kind::Change, data.len()),
             Record::Change(..) | Record::Ping | Record::Keep(_) => {
                 (Kind::Change, size_of::<Record<'_>>())
@@ -145,7 +161,6 @@ impl Volume {
                 (Kind::Change, BATCH)
             }
         };
-        let mut streams = lock(&self.streams);
         let number = streams.outbox.push(only, kind, self.now(), |number| {
             wire::frame(&(number, record))
         });
@@ -156,7 +171,7 @@ impl Volume {
         if only.is_none() {
             streams.missed.retain(|_, missed| missed.note(record));
             streams.unsynced.note(number, record);
-            streams.changes += u64::from(kind == Kind::Change);
+            streams.changes += u64::from(matches!(record, Record::Change(..)));
             streams.waits.round_trips += u64::from(kind == Kind::Sync);
         }
         let wakes = urgency >= streams.until_wake;
@@ -165,14 +180,74 @@ impl Volume {
         } else {
             streams.until_wake - urgency
         };
-        drop(streams);
         if wakes {
             self.queued.notify_all();
         }
         number
     }
 
-    /// Calls `answer` once the record is confirmed. No thread waits meanwhile, so reads go on.
+    /// Joins the gate of these marks, in which the volume has this key.
+    pub(crate) fn join(&self, marks: Marks, key: u64) {
+        let mut streams = lock(&self.streams);
+        self.leave_gate(&mut streams);
+        let Some(gated) = Gated::new(marks, key) else {
+            return;
+        };
+        let Some(own) = gated.own() else { return };
+        let last = streams.outbox.continue_after(own.mark());
+        // The directory may have writes that a standby lacks, also from an earlier server. As a change, the record makes the
+        // server ask to go on without a standby that does not catch up.
+        if streams.outbox.confirmed() != Some(last) {
+            own.raise(self.push(&mut streams, None, &Record::Ping));
+        }
+        gated.publish(&streams.outbox, self.now());
+        streams.gated = Some(gated);
+    }
+
+    /// A standby that waits for a record of another volume could wait for ever afterwards, so it must catch up again.
+    fn leave_gate(&self, streams: &mut Streams) {
+        if let Some(gated) = streams.gated.take() {
+            (streams.outbox).end_where(|queue| queue.depends_on(|it| gated.is_open(it)));
+        }
+    }
+
+    pub(crate) fn wake_senders(&self) {
+        // With the lock, no sender is between its look at the queue and its wait.
+        drop(lock(&self.streams));
+        self.queued.notify_all();
+    }
+
+    /// The marks of the gate that this server has joined.
+    pub(crate) fn marks(&self) -> Option<Arc<Marks>> {
+        Some(Arc::clone(&lock(&self.streams).gated.as_ref()?.marks))
+    }
+
+    /// Makes the gate wait for a record in place of its writer, if the writer is behind the gate. For a sync, the primary's disk
+    /// must have ended it.
+    fn commit_by_output(&self, number: u64, kind: Kind, thread: u32) -> bool {
+        let is_member = |marks: Arc<Marks>| {
+            network_of(&thread.to_string()).is_ok_and(|it| marks.has_member(it))
+        };
+        if !self.marks().is_some_and(is_member) {
+            return false;
+        }
+        let mut streams = lock(&self.streams);
+        if !streams.outbox.may_answer_early(self.now()) {
+            return false;
+        }
+        let number = match kind {
+            Kind::Sync => self.push(&mut streams, None, &Record::SyncEnded(number)),
+            _ => number,
+        };
+        let own = streams.gated.as_ref().and_then(Gated::own);
+        let is_raised = own.is_some_and(|it| it.raise_for_answer(number));
+        // The standbys may have confirmed the record meanwhile.
+        (streams.gated.iter()).for_each(|it| it.publish(&streams.outbox, self.now()));
+        streams.waits.early += u64::from(is_raised);
+        is_raised
+    }
+
+    /// Calls `answer` once the record is confirmed, or the gate waits for it. No thread waits meanwhile, so reads go on.
     pub(crate) fn after(
         &self,
         number: Option<u64>,
@@ -180,7 +255,8 @@ impl Volume {
         thread: u32,
         answer: impl FnOnce(bool) + Send + 'static,
     ) {
-        if let Some(number) = number {
+        if let Some(number) = number.filter(|it| !self.commit_by_output(*it, kind, thread)) {
+            self.queued.notify_all();
             let mut streams = lock(&self.streams);
             streams.waits.changes += u64::from(kind == Kind::Change);
             if !streams.outbox.is_confirmed(number) {
@@ -204,10 +280,12 @@ impl Volume {
             waiters,
             waits,
             share,
+            gated,
             ..
         } = &mut *streams;
         let now = self.now();
         let result = change(outbox, now);
+        gated.iter().for_each(|it| it.publish(outbox, now));
         let confirmed = Vec::from_iter(waiters.extract_if(.., |it| outbox.is_confirmed(it.number)));
         waits.standby += waited(&confirmed, now);
         // A longer wait is for a standby that is away, which is another problem.
@@ -240,6 +318,11 @@ impl Volume {
     }
 
     pub(crate) fn exchange(&self, order: Option<Order>) -> Status {
+        let mut streams = lock(&self.streams);
+        if streams.gated.as_ref().is_some_and(|it| it.own().is_none()) {
+            self.leave_gate(&mut streams);
+        }
+        drop(streams);
         let (has_slow_standby, request) = self.update(|outbox, now| {
             order.into_iter().for_each(|it| outbox.follow(it));
             (outbox.judge_paces(now), outbox.request(now))
@@ -248,7 +331,10 @@ impl Volume {
         let Streams { outbox, missed, .. } = &mut *streams;
         missed.retain(|_, it| outbox.has_member(&it.standby));
         let longest = (streams.waiters.first()).map_or(Duration::ZERO, |it| now - it.since);
+        let mostly_waits = streams.share.is_most(now);
+        let marks = streams.gated.as_ref().map(|it| &it.marks);
         Status {
+            gate: Some(marks.map_or(0, |it| it.id())),
             version: env!("CARGO_PKG_VERSION").into(),
             request,
             is_stalled: longest > STALL,
@@ -256,9 +342,10 @@ impl Volume {
             changes: streams.changes,
             tracks_blocks: true,
             has_slow_standby,
-            mostly_waits: streams.share.is_most(now),
+            mostly_waits,
             waits: Waits {
                 standby: streams.waits.standby + waited(&streams.waiters, now),
+                gate: marks.map(|it| it.waited()).unwrap_or_default(),
                 ..streams.waits
             },
         }
@@ -394,12 +481,11 @@ impl Editor<'_> {
             precedes_commit,
         } = self;
         drop(files);
-        let awaited = last_number.filter(|_| {
+        last_number.filter(|_| {
             lock(&volume.streams)
                 .outbox
                 .delays_changes(volume.now(), precedes_commit)
-        });
-        awaited.inspect(|_| volume.queued.notify_all())
+        })
     }
 
     /// Tells the tracker that a file and the directories above it have changed.

@@ -10,7 +10,9 @@ use std::io::{self, Read};
 
 pub(crate) const VERSION: u32 = 1;
 /// Says which of the added variants this side knows. It is appended to the first frame.
-const REVISION: u8 = 2;
+const REVISION: u8 = OUTPUT_COMMIT;
+/// The revision of 0.8.0, which has added the variants for output commit.
+pub(crate) const OUTPUT_COMMIT: u8 = 3;
 /// The oldest revision of the other side that is supported. It dates from 0.6.0.
 const OLDEST_REVISION: u8 = 2;
 /// The most bytes of one write or comparison: the most that the kernel sends by default.
@@ -124,7 +126,7 @@ pub(crate) struct Range {
 /// What the server sends. Each record is preceded by its number. The numbers rise, but have gaps.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Record<'a> {
-    /// A sign of life, with the number 0.
+    /// With the number 0, a sign of life.
     Ping,
     Change(Id, #[serde(borrow)] Change<'a>),
     Sync {
@@ -147,6 +149,21 @@ pub(crate) enum Record<'a> {
     },
     /// Replaces `Compare` for a range that has not changed since the standby's previous session.
     Keep(Range),
+    /// The writer of the sync with this number has got its answer. So no later record may reach the disk before that sync ends.
+    SyncEnded(u64),
+    /// No later record may be applied before the stream of another volume has been applied up to this number.
+    After(Dependency),
+    /// Answers [`Answer::Leaving`]. The server has heard that the standby has all records that were answered early.
+    Drained,
+}
+
+/// A record in the stream of the volume with this [key](crate::volume_key).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Dependency {
+    /// The volume's key.
+    pub volume: u64,
+    /// The record's number.
+    pub number: u64,
 }
 
 /// Something that is true of a file on the primary.
@@ -179,6 +196,8 @@ pub(crate) enum Answer {
     Needs(Range),
     /// Asks for a comparison, or for none. A different comparison that is running ends.
     Wants(Option<Comparison>),
+    /// The standby is about to disconnect, so writers must wait again.
+    Leaving,
 }
 
 /// The standby's first frame. The server answers with the session, which is a new one if the standby must catch up.
@@ -207,18 +226,26 @@ pub(crate) fn greeting(value: &impl Serialize) -> Vec<u8> {
     frame(&(value, REVISION))
 }
 
-/// Fails with [`io::ErrorKind::Unsupported`] if the other side is too old. Only a server can be, because it outlives upgrades.
-pub(crate) fn read_greeting<T: DeserializeOwned>(from: &mut impl Read) -> io::Result<T> {
+/// Also returns the other side's revision. Fails with [`io::ErrorKind::Unsupported`] if that is too old. Only a server can be,
+/// because it outlives upgrades.
+pub(crate) fn read_greeting<T: DeserializeOwned>(from: &mut impl Read) -> io::Result<(T, u8)> {
     let mut buffer = Vec::new();
     let frame = read_frame(from, &mut buffer)?;
     let (value, revision) = postcard::take_from_bytes(frame).map_err(invalid)?;
-    if revision.first().is_none_or(|it| *it < OLDEST_REVISION) {
+    let revision = revision.first().copied().unwrap_or_default();
+    if revision < OLDEST_REVISION {
         return Err(io::Error::new(
             io::ErrorKind::Unsupported,
             "the volume's server on the primary is from before 0.6.0: stop all containers of the volume at once, and start them again",
         ));
     }
-    Ok(value)
+    Ok((value, revision))
+}
+
+/// Whether these bytes begin with a whole frame, so that reading it cannot block.
+pub(crate) fn has_frame(bytes: &[u8]) -> bool {
+    (bytes.split_first_chunk())
+        .is_some_and(|(length, rest)| u32::from_be_bytes(*length) as usize <= rest.len())
 }
 
 /// The value of a [`frame`].

@@ -4,7 +4,7 @@
 mod tests;
 
 use super::pace::Mean;
-use crate::wire::{CHUNK, Comparison, Range};
+use crate::wire::{CHUNK, Comparison, Dependency, Range};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +37,16 @@ pub enum Kind {
     Comparison,
     /// The record ends catching up. The standby syncs all that was written before it.
     Completion,
+    /// The record only keeps the standby from reordering others. A standby that cannot do that does not get it.
+    Barrier,
+    /// A barrier for a record of another volume.
+    After(Dependency),
+}
+
+impl Kind {
+    fn is_barrier(self) -> bool {
+        matches!(self, Kind::Barrier | Kind::After(_))
+    }
 }
 
 struct Queued {
@@ -71,6 +81,10 @@ pub struct Queue {
     pub(crate) session: u64,
     /// The number of the session's latest connection. Only that connection may use the queue.
     pub connection: u64,
+    /// Whether the standby knows barriers.
+    pub has_barriers: bool,
+    /// Whether it has a connection that it is not about to close.
+    pub is_connected: bool,
     records: VecDeque<Queued>,
     bytes: u64,
     /// The part of `bytes` that belongs to records for catching up.
@@ -115,6 +129,9 @@ impl Queue {
         at: Duration,
         frame: Arc<Vec<u8>>,
     ) -> bool {
+        if kind.is_barrier() && !self.has_barriers {
+            return true;
+        }
         let record = Queued {
             is_catch_up,
             number,
@@ -192,6 +209,38 @@ impl Queue {
         self.syncs.retain(|sync, _| *sync > number);
         self.sent = 0;
         self.connection += 1;
+    }
+
+    pub(super) fn next_unapplied(&self) -> Option<u64> {
+        self.records.front().map(|it| it.number)
+    }
+
+    /// Whether the standby could not read the records after `applied` without knowing barriers.
+    pub(crate) fn needs_barriers(&self, applied: u64) -> bool {
+        self.records
+            .iter()
+            .any(|it| it.number > applied && it.kind.is_barrier())
+    }
+
+    /// Whether the standby may yet have to wait for a record of another volume for which `is_open` is true.
+    pub(crate) fn depends_on(&self, is_open: impl Fn(Dependency) -> bool) -> bool {
+        (self.records.iter()).any(|it| matches!(it.kind, Kind::After(other) if is_open(other)))
+    }
+
+    /// Replaces the barriers that are needless by now with `nothing`. A standby could wait for ever for a volume that has
+    /// gone on without it.
+    pub(crate) fn drop_dependencies(
+        &mut self,
+        is_open: impl Fn(Dependency) -> bool,
+        nothing: impl Fn(u64) -> Vec<u8>,
+    ) {
+        for record in &mut self.records {
+            if matches!(record.kind, Kind::After(other) if !is_open(other)) {
+                self.bytes -= record.weight();
+                (record.kind, record.frame) = (Kind::Change, Arc::new(nothing(record.number)));
+                self.bytes += record.weight();
+            }
+        }
     }
 
     /// Whether the record with this number has left the queue.

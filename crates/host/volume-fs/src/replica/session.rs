@@ -37,6 +37,8 @@ pub(super) struct Session {
     pub(super) rebuild: Option<Rebuild>,
     /// Empty while the standby catches up.
     pub(super) stamps: Stamps,
+    /// The files whose stamps were checked in this batch of changes, and are renewed at its end.
+    batch: BTreeSet<Id>,
     pub(super) sums: Sums,
     /// The file whose stamp is checked next, and when.
     next_check: (Id, Instant),
@@ -79,6 +81,7 @@ impl Session {
             room: Room::new(reserve),
             rebuild: None,
             stamps: Stamps::default(),
+            batch: BTreeSet::new(),
             sums: Sums::default(),
             next_check: (0, Instant::now()),
             next_sum: Instant::now(),
@@ -102,9 +105,13 @@ impl Session {
     }
 
     pub(super) fn change(&mut self, id: Id, change: Change<'_>) -> io::Result<()> {
-        let (tree, mut touched) = (&mut self.tree, change.touched(id));
+        let (tree, touched) = (&mut self.tree, change.touched(id));
         // The stamps are checked before the change, because the new stamps would hide any earlier damage.
-        (touched.clone()).try_for_each(|it| self.stamps.check(tree, it))?;
+        let is_complete = self.rebuild.is_none();
+        let mut first = touched
+            .clone()
+            .filter(|it| is_complete && self.batch.insert(*it));
+        first.try_for_each(|it| self.stamps.check(tree, it))?;
         match self.room.apply(tree, id, change) {
             // A removed attribute may be missing here, because a file gets its extended attributes only at the end of catching
             // up.
@@ -121,7 +128,7 @@ impl Session {
             return Ok(());
         }
         if let Some(unsynced) = &mut self.unsynced {
-            for id in touched.clone() {
+            for id in touched {
                 match tree.is_deleted(id) {
                     true => unsynced.remove(&id),
                     false => unsynced.insert(id),
@@ -129,7 +136,13 @@ impl Session {
             }
         }
         self.unsynced.take_if(|it| it.len() > MAX_UNSYNCED);
-        Ok(touched.try_for_each(|it| self.stamps.renew(tree, it))?)
+        Ok(())
+    }
+
+    /// Renews the stamps of the files that have changed. Call it before anything else than a change, and before any wait.
+    pub(super) fn end_batch(&mut self) -> Result<()> {
+        let mut changed = std::mem::take(&mut self.batch).into_iter();
+        changed.try_for_each(|it| self.stamps.renew(&mut self.tree, it))
     }
 
     /// Returns what has changed since the previous call. The caller must sync it.

@@ -3,6 +3,7 @@
 mod alone;
 mod copies;
 mod disk;
+mod gated;
 mod rig;
 mod sqlite;
 mod standby;

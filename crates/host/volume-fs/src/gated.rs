@@ -1,0 +1,80 @@
+//! A server's part in *output commit*: it answers the writers behind their stack's gate before the standbys have their
+//! changes, and tells the gate what must be confirmed before anything leaves the stack. [`sandbox::gate`] has the shared state.
+//!
+//! A writer that waits keeps its own changes in order. Without the wait, two kinds of *barrier* in the stream do that:
+//!
+//! - [`Record::SyncEnded`] keeps a change from reaching the standby's disk before a sync that has preceded it.
+//! - [`Record::After`] keeps it from being applied before an earlier change of another volume. So the standby always has a
+//!   prefix of the whole stack's history, although each volume has its own server and stream.
+
+use crate::outbox::Outbox;
+use crate::wire::{self, Dependency};
+use sandbox::gate::{MAX_VOLUMES, Marks, VolumeMark};
+use std::sync::Arc;
+use std::time::Duration;
+
+#[cfg(doc)]
+use crate::wire::Record;
+
+/// Identifies a volume in the marks, and in the streams of other volumes. It is never 0.
+pub fn volume_key(name: &str) -> u64 {
+    let hash = wire::hash(name.as_bytes());
+    u64::from_le_bytes(std::array::from_fn(|at| hash[at])) | 1
+}
+
+/// The gate that a server has joined.
+pub(crate) struct Gated {
+    pub(crate) marks: Arc<Marks>,
+    key: u64,
+    index: usize,
+    /// For each volume, the last record that this stream follows.
+    followed: [u64; MAX_VOLUMES],
+}
+
+impl Gated {
+    /// Returns `None` unless the marks have the volume.
+    pub(crate) fn new(marks: Marks, key: u64) -> Option<Gated> {
+        Some(Gated {
+            index: marks.volume(key)?.index,
+            marks: Arc::new(marks),
+            key,
+            followed: [0; MAX_VOLUMES],
+        })
+    }
+
+    /// Returns `None` once the volume is no longer behind this gate.
+    pub(crate) fn own(&self) -> Option<VolumeMark<'_>> {
+        let own = self.marks.volume_at(self.index)?;
+        (own.key() == self.key && !self.marks.has_ended()).then_some(own)
+    }
+
+    /// The early answers of other volumes that the next record must follow, and that no earlier one does.
+    pub(crate) fn new_dependencies(&mut self) -> Vec<Dependency> {
+        let others = self.marks.volumes().filter(|it| it.index != self.index);
+        let new = others.filter_map(|other| {
+            let (volume, number) = (other.key(), other.unconfirmed_answer()?);
+            let before = std::mem::replace(&mut self.followed[other.index], number);
+            (before != number).then_some(Dependency { volume, number })
+        });
+        new.collect()
+    }
+
+    /// Makes the next record name all its dependencies, for a standby that begins a session.
+    pub(crate) fn repeat_dependencies(&mut self) {
+        self.followed = [0; MAX_VOLUMES];
+    }
+
+    /// Whether a standby in step may still lack that record.
+    pub(crate) fn is_open(&self, Dependency { volume, number }: Dependency) -> bool {
+        (self.marks.volume(volume)).is_some_and(|it| !it.has_confirmed(number))
+    }
+
+    /// Tells the gate what the standbys have.
+    pub(crate) fn publish(&self, outbox: &Outbox, now: Duration) {
+        if let Some(own) = self.own() {
+            own.set_ready(outbox.may_answer_early(now));
+            // No later number is confirmed, because the next server continues after the mark.
+            (outbox.confirmed()).inspect(|last| own.confirm(own.mark().min(*last)));
+        }
+    }
+}
