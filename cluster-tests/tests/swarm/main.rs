@@ -46,6 +46,7 @@ mod one_host;
 mod one_off;
 mod one_replica;
 mod one_writer;
+mod output_commit;
 mod own_probes;
 mod panels;
 mod pebble;

@@ -10,7 +10,7 @@ mod postgres;
 mod promises;
 mod remedies;
 mod sizes;
-mod sync;
+pub(crate) mod sync;
 mod tracked;
 mod writer;
 mod year;

@@ -33,6 +33,7 @@ fn main() -> ExitCode {
         Some("daemon") => daemon::main(&args[1..]),
         Some("supervisor") => sandbox::supervisor_main(args.into_iter().skip(2)),
         Some(sandbox::resolver::COMMAND) => node::resolver_main(&args[2..]),
+        Some(sandbox::gate::COMMAND) => network::gate::main(&args[2..]),
         Some("router") => router_process::main(&args[2..]),
         Some(volume_fs::COMMAND) => volume_fs::main(&args[2..]),
         Some("repository") => return repository::main(),

@@ -1,6 +1,6 @@
 //! Synchronous standbys, under the writers of `scripts/lib/commits.py`.
 
-mod costs;
+pub(crate) mod costs;
 mod damage;
 mod everyday;
 mod faults;

@@ -10,7 +10,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("notation", &[]),
     ("test-support", &[]),
     ("model", &["notation"]),
-    ("store", &["model"]),
+    ("store", &["notation", "model"]),
     ("access", &["notation", "model", "store"]),
     ("orchestrator", &["notation", "model", "store"]),
     ("allocator", &["model", "store"]),
@@ -65,7 +65,10 @@ const ARROWS: &[(&str, &[&str])] = &[
             "disk", "metrics", "notation", "oci", "registry", "reserve", "rooted", "tarball",
         ],
     ),
-    ("network", &["notation", "disk", "metrics", "model"]),
+    (
+        "network",
+        &["notation", "disk", "metrics", "model", "sandbox"],
+    ),
     ("volume-fs", &["disk", "reserve", "rooted", "sandbox"]),
     (
         "volume-copy",

@@ -21,6 +21,8 @@ pub(crate) fn standbys(standbys: &Standbys, status: Option<&Status>) -> Option<V
             (true, false) => "commit".into(),
             (true, true) => "write".into(),
         },
+        output_commit: status.has_gate,
+        wait_reason: status.wait_reason.clone(),
         needs_standby: standbys.policy.needs_standby,
         volumes: standbys.volumes.clone(),
         shortage: status.shortage.clone(),

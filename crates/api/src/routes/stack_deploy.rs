@@ -202,6 +202,7 @@ async fn dry_run(
     let mut answer = sent::StackDeployResponse {
         services: Option::from_iter(services).unwrap_or_default(),
         warnings: plan.notes,
+        open_exit: plan.open_exit,
         ..Default::default()
     };
     if predicts_losses {

@@ -106,7 +106,21 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
 }
 
 pub(crate) async fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
-    Ok(json(&call.api.volumes.inspect(name).await?))
+    let mut volume = serde_json::json!(call.api.volumes.inspect(name).await?);
+    // A reason may name the containers of others.
+    let engine = call
+        .engine()
+        .ok()
+        .filter(|_| !crate::scope::is_deployer(&call.api.actor));
+    // Docker has this field for the details of a volume's driver.
+    match engine.and_then(|it| it.wait_reason(name)).as_deref() {
+        Some("") => volume["Status"] = serde_json::json!({"OutputCommit": true}),
+        Some(why) => {
+            volume["Status"] = serde_json::json!({"OutputCommit": false, "WaitReason": why})
+        }
+        None => {}
+    }
+    Ok(json(&volume))
 }
 
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {

@@ -19,6 +19,7 @@ pub(super) fn confine(found: &mut Found) {
         status.volumes.retain(|it| own.contains(it));
         hide(&mut status.shortage);
         hide(&mut status.obstacle);
+        hide(&mut status.wait_reason);
         for copy in &mut status.copies {
             hide(&mut copy.error);
         }

@@ -229,6 +229,9 @@ pub struct ContainerConfig {
     pub id_file: String,
     /// Whether it receives files or variables whose content is not persisted: see [`crate::Injected`].
     pub injects: bool,
+    /// The name of the gate that it is behind: see [`crate::Engine::put_behind_gate`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gate: Option<String>,
 }
 
 /// Whether a container is restarted after it exits.

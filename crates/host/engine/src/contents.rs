@@ -127,8 +127,11 @@ impl Engine {
     ) -> BoxFuture<'a, Result<Vec<Change>, FilesError>> {
         Box::pin(async move {
             let _timer = metrics::RECORDED.container_actions.time("changes");
-            let layers = self.layers(&*self.0.find(reference)?)?;
-            isolation::blocking::<_, FilesError>(move || Ok(layers.changes()?)).await
+            let container = self.0.find(reference)?;
+            let layers = self.layers(&container)?;
+            let changes = isolation::blocking::<_, FilesError>(move || Ok(layers.changes()?)).await;
+            self.gate_of(&container).confirm().await?;
+            changes
         })
     }
 

@@ -48,6 +48,7 @@ pub(crate) struct Inner {
     /// A receiver subscribed since the engine was opened, kept for the first caller.
     first_listener: Mutex<Option<broadcast::Receiver<ContainerEvent>>>,
     pub(crate) volumes: volumes::Store,
+    pub(crate) gates: crate::output_commit::Gates,
     pub(crate) pauses: volumes::Pauses,
     pub(crate) leases: volumes::lease::Leases,
     pub(crate) networks: Networks,
@@ -260,6 +261,7 @@ impl Engine {
             let (events, first_listener) = broadcast::channel(events::QUEUE);
             let engine = Engine(Arc::new(Inner {
                 defaults: RwLock::new(config.defaults.clone()),
+                gates: crate::output_commit::Gates::open(&config.exec_root),
                 config,
                 paths,
                 images,

@@ -135,6 +135,7 @@ impl Engine {
         container: &Arc<Container>,
         mut spec: sandbox::ContainerSpec,
     ) -> Result<(), StartError> {
+        let _queue = self.pass_review(container, &mut spec).await?;
         let (leases, order) = self.leases_of(container).await?;
         spec.leases = leases;
         // A process must not run unknown to the engine. The next daemon would learn of it from the supervisor.

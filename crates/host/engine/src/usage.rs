@@ -125,6 +125,7 @@ impl Engine {
             let meter = self.meter(&container)?;
             let table = isolation::spawn_blocking(move || top::table(&columns, meter.processes()));
             let table = table.await.map_err(io::Error::from)?;
+            self.gate_of(&container).confirm().await?;
             self.0.emit(&container, crate::ContainerAction::Top);
             Ok(table)
         })

@@ -44,6 +44,7 @@ pub use standby::{
     StandbySource, Urgency,
 };
 pub use store::DiskWatches;
+pub(crate) use store::Joined;
 pub(crate) use store::{Servers, Store};
 pub(crate) use volume_copy::KEPT_ATTRIBUTES;
 pub use volume_copy::mirror::Transfer;

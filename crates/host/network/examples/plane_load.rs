@@ -259,6 +259,7 @@ fn joining(number: u32) -> Joining {
         outside: false,
         ports: Vec::new(),
         nameservers: Vec::new(),
+        gate: None,
     }
 }
 

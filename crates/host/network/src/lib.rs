@@ -36,6 +36,7 @@ pub mod dns;
 pub mod doctor;
 mod firewall;
 pub mod floating;
+pub mod gate;
 mod host_routes;
 mod interfaces;
 mod kernel;

@@ -13,6 +13,7 @@ mod exchange;
 mod expressions;
 mod flows;
 mod foreign;
+pub(crate) mod gate;
 mod host;
 mod isolation;
 mod local;
@@ -378,7 +379,7 @@ fn family_of(address: &IpAddr) -> Family {
     }
 }
 
-fn octets(address: &IpAddr) -> Vec<u8> {
+pub(crate) fn octets(address: &IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => address.octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),

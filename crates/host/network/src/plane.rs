@@ -7,6 +7,7 @@ mod access;
 mod container;
 mod examining;
 mod flow_cleaner;
+mod gates;
 mod guard;
 mod host;
 mod host_endpoint;
@@ -84,6 +85,8 @@ pub struct Joining {
     pub ports: Vec<Port>,
     /// The servers for names outside its networks. Empty means the host's servers.
     pub nameservers: Vec<IpAddr>,
+    /// The marks of the [gate](crate::gate) that it is behind.
+    pub gate: Option<PathBuf>,
 }
 
 /// An error while configuring this host's networks.

@@ -248,6 +248,8 @@ go_json! {
         services: Vec<StackServiceWritten> = "Services",
         /// Those about the services that the request leaves unchanged; in a dry run, those about several services.
         warnings: Vec<String> = "Warnings" omitempty,
+        /// In a dry run, why the stack would not have output commit, or an empty text.
+        open_exit: Option<String> = "OpenExit" omitempty,
         /// Only with `whatIf`: the effects of losing a host that the deploy adds or worsens.
         worse: Option<crate::what_if::WhatIf> = "Worse" omitempty,
     }

@@ -18,6 +18,10 @@ go_json! {
         automatic: bool = "Automatic",
         /// What waits for the standbys: each `commit` or each `write`. Empty if they get rounds.
         sync: String = "Sync" omitempty,
+        /// Whether the stack's output waits for the standbys, in place of each write.
+        output_commit: bool = "OutputCommit" omitempty,
+        /// Why each write waits instead.
+        wait_reason: String = "WaitReason" omitempty,
         /// Whether writers wait while no standby is in step.
         needs_standby: bool = "NeedsStandby" omitempty,
         /// The volumes that are copied and fail over together.

@@ -47,6 +47,8 @@ pub struct AssignedTask {
     pub awaited: AwaitedPorts,
     /// Whether it belongs to a [closed](crate::closed) clone, and so gets no way out of its networks.
     pub is_closed: bool,
+    /// Whether it is to run behind its stack's gate, for output commit.
+    pub is_gated: bool,
 }
 
 /// One change of a node's assignments.

@@ -141,6 +141,7 @@ features! {
     RestoreUsers:     "the user of a restore",                V0_8, Managers;
     MoveCauses:       "a drain or a stack as the cause of a move", V0_8, Managers;
     LogCopies:        "copies of logs on standbys",           V0_8, Managers;
+    OutputCommit:     "output commit",                        V0_8, Managers | AllNodes;
     HostRoutes:       "the routes that hosts report",         V0_8, Managers;
 }
 

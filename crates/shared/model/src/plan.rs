@@ -27,6 +27,8 @@ pub struct WritePlan {
     pub parts: Vec<WritePlan>,
     /// In such a part, the name of its service.
     pub service: String,
+    /// For a deploy, why the stack would not have output commit, or an empty text. A leader of 0.7.0 does not say.
+    pub open_exit: Option<String>,
 }
 
 /// A task that would start or stop.

@@ -5,6 +5,7 @@ pub mod address;
 pub mod cdi;
 pub mod conditions;
 pub mod error;
+pub mod exits;
 pub mod keys;
 pub mod mounts;
 pub mod path;

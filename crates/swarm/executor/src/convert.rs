@@ -395,6 +395,7 @@ pub(crate) mod tests {
             stamp: String::new(),
             initializes: false,
             is_closed: false,
+            is_gated: false,
             awaited: Default::default(),
         }
     }

@@ -174,6 +174,9 @@ impl Tasks {
             crate::stack_volumes::check_no_twin(&self.engine, &task.service_name, &config)?;
             stamps.apply(&self.engine).await?;
             crate::claims::secure(&self.engine, &config, &task.claims).await?;
+            if let Some(stack) = model::stack::of(&task.service_labels).filter(|_| task.is_gated) {
+                self.engine.put_behind_gate(&mut config, stack).await;
+            }
             let guard = self.locks.lock(&task.id).await;
             let (tasks, id) = (self.clone(), task.id.clone());
             let work = async move {

@@ -211,7 +211,9 @@ impl Executor for EngineExecutor {
 
     async fn start(&self, task: &TaskId) -> Result<Started, ExecError> {
         self.tasks.check_client(task)?;
-        self.networks.attach(task).await?;
+        let gate = (self.tasks.find(task))
+            .and_then(|it| self.tasks.engine().marks_path(&it.record.config));
+        self.networks.attach(task, gate).await?;
         let container = self.tasks.start(task).await?;
         let view = self.tasks.find(task);
         let checked = view.is_some_and(|view| view.record.process.probe.is_some());

@@ -126,6 +126,7 @@ struct Running {
 
 impl Running {
     async fn stop(self) {
+        self.transfers.end_early_answers().await;
         self.watchers.iter().for_each(JoinHandle::abort);
         self.agent.shutdown().await;
         self.transfers.stop().await;

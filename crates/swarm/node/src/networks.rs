@@ -253,7 +253,11 @@ impl Networks {
     }
 
     /// Creates the network namespace of a task that is about to start. Does nothing if it uses the host's network.
-    pub(crate) async fn attach(&self, task: &TaskId) -> Result<(), ExecError> {
+    pub(crate) async fn attach(
+        &self,
+        task: &TaskId,
+        gate: Option<std::path::PathBuf>,
+    ) -> Result<(), ExecError> {
         let Some(networking) = self.networking(task) else {
             return Ok(());
         };
@@ -274,6 +278,7 @@ impl Networks {
             outside,
             ports: networking.ports,
             nameservers: networking.nameservers,
+            gate,
         };
         let attached = match self.plane.attach(&joining).await {
             Err(error) if is_modest => {

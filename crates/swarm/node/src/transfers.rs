@@ -142,6 +142,11 @@ impl Transfers {
         self.standbys.hand_over(&self.peers).await;
     }
 
+    /// Call it while the streams of standbys still run.
+    pub(crate) async fn end_early_answers(&self) {
+        self.standbys.end_early_answers().await;
+    }
+
     /// Returns once the port is free for the next membership.
     pub(crate) async fn stop(self) {
         self.swarm.note_peer_port(None);

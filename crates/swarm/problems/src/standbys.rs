@@ -264,6 +264,7 @@ mod tests {
             ],
             shortage: "no node".into(),
             obstacle: "too old".into(),
+            ..Status::default()
         };
         let expected = [
             ("on w2 is overdue, and its copy is 10 minutes old", false),
@@ -308,8 +309,7 @@ mod tests {
                     is_overdue: false,
                     error: error.into(),
                 }],
-                shortage: String::new(),
-                obstacle: String::new(),
+                ..Status::default()
             };
             let found = of_claim(&claim, Some(&status), false, Timestamp(0));
             assert_eq!(

@@ -24,6 +24,7 @@ mod indexes;
 mod local_volumes;
 mod named_volumes;
 mod object;
+mod output_commit;
 mod paused_updates;
 mod read;
 mod relocations;

@@ -48,6 +48,7 @@ fn write<'a>(change: &'a AssignmentChange, templates: &mut Writer<'a>) -> pb::As
             stamp: task.stamp.clone(),
             initializes: task.initializes,
             is_closed: task.is_closed,
+            is_gated: task.is_gated,
             awaited_ports: task.awaited.ports.to_wire(),
             required_ports: task.awaited.required.to_wire(),
             ports_are_optional: task.awaited.is_optional,
@@ -103,6 +104,7 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
                 stamp: task.stamp,
                 initializes: task.initializes,
                 is_closed: task.is_closed,
+                is_gated: task.is_gated,
                 awaited: AwaitedPorts {
                     ports: Wire::from_wire(task.awaited_ports)?,
                     required: Wire::from_wire(task.required_ports)?,

@@ -28,8 +28,8 @@ messages! {
         copies, every, is_automatic, max_loss, max_pause, is_sync, each_write, needs_standby, failover_after, accepts_loss,
     }
     InStep = objects::InStep { term, version, server, standbys }
-    Served = pb::ServedVolume { volume, request }
-    Serve = pb::ServeOrder { volume, policy: Required("the policy of a server"), members, incomplete, list: LIST }
+    Served = pb::ServedVolume { volume, request, wait_reason }
+    Serve = pb::ServeOrder { volume, policy: Required("the policy of a server"), members, incomplete, list: LIST, has_gate }
     Member = objects::StandbyMember { id, node, host }
     Failover = objects::Failover { id, from, to: MEMBER, is_forced, since, age, error }
     Report = pb::StandbyReport { intact, leased, copies, faults, complete, unconfirmed, served }
@@ -43,7 +43,7 @@ messages! {
     Standby = pb::StandbyOrder {
         primary: Required("the primary of a standby"), term, volumes, every, is_sync, job: Required("the job of a standby"), images,
     }
-    Status = pb::StandbyStatus { volumes, copies, shortage, obstacle }
+    Status = pb::StandbyStatus { volumes, copies, shortage, obstacle, has_gate, wait_reason }
     CopyStatus = pb::CopyStatus { member: MEMBER, is_reachable, age, bytes = size, is_overdue, is_in_step, error }
 }
 

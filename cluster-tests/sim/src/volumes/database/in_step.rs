@@ -2,7 +2,8 @@
 //!
 //! Each step is one random event. Any message may wait for any time, each direction of each link fails on its own, and each
 //! clock runs at a speed of its own. No lease or task's end stops an old primary. The one rule is that the claimed
-//! volume has every acknowledged commit, so an old primary acknowledges none that its successor lacks.
+//! volume has every acknowledged commit, so an old primary acknowledges none that its successor lacks. With output commit, a
+//! commit is acknowledged when it leaves the gate.
 
 use super::{START, World};
 use crate::rng::Rng;
@@ -23,6 +24,8 @@ const STEPS: u32 = 30_000;
 const LEADER: usize = 100;
 /// In a frame, this ends catching up. Any other number is a commit.
 const COMPLETION: u64 = 0;
+/// In a frame, this bit and the number of a sync make its barrier.
+const SYNC_ENDED: u64 = 1 << 62;
 /// The bit of a commit that its writer does not sync. Such writers run only with `sync=write`.
 const UNSYNCED: u64 = 1 << 63;
 
@@ -34,6 +37,8 @@ struct Server {
     outbox: Outbox,
     /// The records and commits that are not acknowledged.
     waiting: Vec<(u64, u64)>,
+    /// The marks and commits that were answered early, and wait at the gate.
+    gated: Vec<(u64, u64)>,
 }
 
 #[derive(Default)]
@@ -84,6 +89,9 @@ struct Run {
     acknowledged: Commits,
     serial: u64,
     each_write: bool,
+    has_gate: bool,
+    /// The commits that have left the gate.
+    passed: usize,
 }
 
 impl Run {
@@ -119,6 +127,8 @@ impl Run {
             acknowledged: Commits::new(),
             serial: 0,
             each_write,
+            has_gate: seed % 8 < 4,
+            passed: 0,
         }
     }
 
@@ -187,17 +197,25 @@ impl Run {
                 mark: mark.clone(),
                 outbox: Outbox::new(commit.to_string()),
                 waiting: Vec::new(),
+                gated: Vec::new(),
             });
         }
         let Some(Server {
             mark: own,
             outbox,
             waiting,
+            gated,
         }) = &mut host.server
         else {
             return;
         };
-        for (_, commit) in waiting.extract_if(.., |it| outbox.is_confirmed(it.0)) {
+        let confirmed = outbox.confirmed();
+        let passed = gated.extract_if(.., |it| Some(it.0) <= confirmed);
+        let passed = passed.inspect(|_| self.passed += 1);
+        for (_, commit) in waiting
+            .extract_if(.., |it| outbox.is_confirmed(it.0))
+            .chain(passed)
+        {
             assert!(
                 self.volumes[&mark].contains(&commit),
                 "an old primary acknowledges {commit}"
@@ -207,7 +225,11 @@ impl Run {
         self.volumes.get_mut(own).unwrap().insert(commit);
         let kind = if is_synced { Kind::Sync } else { Kind::Change };
         let number = outbox.push(None, kind, host.clock, |number| frame(number, commit));
-        if is_synced || outbox.delays_changes(host.clock, false) {
+        if self.has_gate && outbox.may_answer_early(host.clock) {
+            let barrier = |own| frame(own, SYNC_ENDED | number);
+            let mark = is_synced.then(|| outbox.push(None, Kind::Barrier, host.clock, barrier));
+            gated.push((mark.unwrap_or(number), commit));
+        } else if is_synced || outbox.delays_changes(host.clock, false) {
             waiting.push((number, commit));
         } else {
             self.acknowledged.insert(commit);
@@ -235,6 +257,7 @@ impl Run {
         });
         let served = host.server.iter_mut().map(|server| Served {
             volume: VOLUME.into(),
+            wait_reason: String::new(),
             request: server.outbox.request(host.clock).map(
                 |List {
                      term,
@@ -393,7 +416,8 @@ impl Run {
                 .is_none_or(|it| it.primary != primary || outbox.queue(it.session).is_none())
         {
             let term = orders.primaries.first()?.term.clone();
-            outbox.begin(id.as_str(), self.serial, *clock)?;
+            let queue = outbox.begin(id.as_str(), self.serial, *clock)?;
+            (queue.has_barriers, queue.is_connected) = (true, true);
             own.stream = Some(Stream {
                 primary,
                 session: self.serial,
@@ -424,7 +448,12 @@ impl Run {
         match self.rng.below(30) {
             0..=9 if down => {
                 own.heard = own.clock;
-                if let Some((number, commit)) = stream.records.pop_front() {
+                let is_barred =
+                    |commit| (stream.syncing.iter()).any(|it| commit == SYNC_ENDED | it.0);
+                if let Some(&(number, commit)) =
+                    stream.records.front().filter(|it| !is_barred(it.1))
+                {
+                    stream.records.pop_front();
                     stream.applied = number;
                     stream.next.iter_mut().for_each(|it| it.extend([commit]));
                     match commit {
@@ -432,6 +461,7 @@ impl Run {
                             own.copies
                                 .insert(id, (stream.term.clone(), stream.next.take()?)),
                         ),
+                        _ if commit & SYNC_ENDED != 0 => {}
                         _ if commit & UNSYNCED == 0 => stream.syncing.push((number, commit)),
                         _ if stream.next.is_none() => {
                             own.copies.get_mut(&id)?.1.insert(commit);
@@ -478,17 +508,18 @@ fn frame(number: u64, commit: u64) -> Vec<u8> {
 
 #[test]
 fn no_acknowledged_commit_is_lost_under_any_clocks_and_partitions() {
-    let (mut runs, mut commits, mut failovers) = (0, 0, 0);
+    let (mut runs, mut commits, mut failovers, mut passed) = (0, 0, 0, 0);
     for seed in crate::tests::seeds(40) {
         println!("seed {seed}");
         let mut run = Run::new(seed);
         (0..STEPS).for_each(|_| run.step());
+        passed += run.passed;
         (runs, commits, failovers) = (
             runs + 1,
             commits + run.acknowledged.len(),
             failovers + run.volumes.len() - 1,
         );
     }
-    println!("{runs} runs, {commits} commits, {failovers} failovers");
-    assert!(commits > 100 * runs && failovers > runs / 2);
+    println!("{runs} runs, {commits} commits, {passed} through the gate, {failovers} failovers");
+    assert!(commits > 100 * runs && passed > 10 * runs && failovers > runs / 2);
 }

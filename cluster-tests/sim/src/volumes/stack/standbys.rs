@@ -118,6 +118,7 @@ impl World {
                 };
                 Served {
                     volume: order.volume.clone(),
+                    wait_reason: String::new(),
                     request: (request != order.list).then_some(request),
                 }
             });

@@ -15,13 +15,15 @@ use crate::standbys::setting;
 /// The clock ticks in a second of `/proc/PID/stat`.
 const TICKS: f64 = 100.0;
 
-/// The CPU seconds of the daemons and the volumes' servers.
-fn cpu_of(hosts: &[&Host]) -> Result<f64> {
+/// The CPU seconds of the daemons, the volumes' servers and the gates.
+pub(crate) fn cpu_of(hosts: &[&Host]) -> Result<f64> {
     let mut ticks = 0.0;
     let processes = hosts.iter().flat_map(|it| it.processes());
-    for process in
-        processes.filter(|it| it.args.contains("volume-server") || it.args.contains(" daemon"))
-    {
+    for process in processes.filter(|it| {
+        ["volume-server", " daemon", "starling gate"]
+            .iter()
+            .any(|name| it.args.contains(name))
+    }) {
         let stat = fs::read_to_string(format!("/proc/{}/stat", process.id.pid))?;
         let fields = stat.rsplit_once(") ").context("no fields")?.1.split(' ');
         for field in fields.skip(11).take(2) {
@@ -29,6 +31,37 @@ fn cpu_of(hosts: &[&Host]) -> Result<f64> {
         }
     }
     Ok(ticks / TICKS)
+}
+
+/// Runs `work` while the packets from one host to another take so many milliseconds.
+pub(crate) fn delay(
+    from: &Host,
+    to: &Host,
+    millis: u32,
+    work: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    if millis == 0 {
+        return work();
+    }
+    let pid = in_background(from, &format!("delay {millis} {}", to.address()))?;
+    eventually("packets are delayed", DEADLINE, || {
+        sh(from, "ip route | grep delay || ! cat costs.log")
+    })?;
+    work()?;
+    sh(from, &format!("kill {pid}"))?;
+    eventually("the delay has ended", DEADLINE, || {
+        sh(from, "! ip link | grep delay")
+    })
+    .map(drop)
+}
+
+/// Returns the ID of the process.
+fn in_background(host: &Host, arguments: &str) -> Result<String> {
+    let program = format!("/usr/bin/python3 {REPOSITORY}/scripts/lib/costs.py");
+    sh(
+        host,
+        &format!("nice -n-10 {program} {arguments} >costs.log 2>&1 & echo $!"),
+    )
 }
 
 fn waits_on(primary: &Host) -> Result<f64> {
@@ -66,60 +99,41 @@ fn writes_beside_a_plain_volume() -> Result<()> {
         swarm.primary(name)?;
     }
     swarm.cli("node update --availability active w2")?;
-    let in_background = |arguments: &str| {
-        sh(
-            standby,
-            &format!("nice -n-10 /usr/bin/python3 {program} {arguments} >costs.log 2>&1 & echo $!"),
-        )
-    };
-    in_background("receive")?;
+    in_background(standby, "receive")?;
     println!("round trip, work: plain s, protected s, times the CPU, waits for each");
     for (millis, count) in [(0, setting("STARLING_COUNT", 5000)?), (1, 1000), (10, 200)] {
-        let mut line = None;
-        if millis > 0 {
-            line = Some(in_background(&format!(
-                "delay {millis} {}",
-                primary.address()
-            ))?);
-            eventually("packets are delayed", DEADLINE, || {
-                sh(standby, "ip route | grep delay || ! cat costs.log")
-            })?;
-        }
-        for (work, count) in [("files", count), ("sqlite", 2 * count), ("large", 1)] {
-            swarm.claim("protected", "the standby is in step", &|it| {
-                it["Standbys"]["Members"][0]["InStep"] == true
-            })?;
-            let run = |name: &str| {
-                let task = format!("starling exec $(starling ps -q -f name={name})");
-                measure(
-                    primary,
-                    &format!("{task} /usr/bin/python3 /shared/costs.py {work} {count}"),
-                )
-            };
-            let (plain, plain_cpu) = run("plain")?;
-            let (waits, cpu) = (waits_on(primary)?, cpu_of(&[primary, standby])?);
-            let (protected, own_cpu) = run("protected")?;
-            let cpu = own_cpu + cpu_of(&[primary, standby])? - cpu;
-            // The daemon asks the server for its counts once a second.
-            std::thread::sleep(Duration::from_secs(2));
-            let waits = (waits_on(primary)? - waits) / count as f64;
-            ensure!(waits > 0.0, "{work} has not waited for the standby");
-            println!(
-                "{millis} ms, {count} {work}: {plain:.3}, {protected:.3}, {:.1}, {waits:.2}",
-                cpu / plain_cpu.max(1.0 / TICKS)
-            );
-        }
-        let (seconds, _) = measure(
-            primary,
-            &format!("/usr/bin/python3 {program} tcp 1 {}", standby.address()),
-        )?;
-        println!("{millis} ms, the large write through plain TCP: {seconds:.3}");
-        if let Some(pid) = line {
-            sh(standby, &format!("kill {pid}"))?;
-            eventually("the delay has ended", DEADLINE, || {
-                sh(standby, "! ip link | grep delay")
-            })?;
-        }
+        delay(standby, primary, millis, || {
+            for (work, count) in [("files", count), ("sqlite", 2 * count), ("large", 1)] {
+                swarm.claim("protected", "the standby is in step", &|it| {
+                    it["Standbys"]["Members"][0]["InStep"] == true
+                })?;
+                let run = |name: &str| {
+                    let task = format!("starling exec $(starling ps -q -f name={name})");
+                    measure(
+                        primary,
+                        &format!("{task} /usr/bin/python3 /shared/costs.py {work} {count}"),
+                    )
+                };
+                let (plain, plain_cpu) = run("plain")?;
+                let (waits, cpu) = (waits_on(primary)?, cpu_of(&[primary, standby])?);
+                let (protected, own_cpu) = run("protected")?;
+                let cpu = own_cpu + cpu_of(&[primary, standby])? - cpu;
+                // The daemon asks the server for its counts once a second.
+                std::thread::sleep(Duration::from_secs(2));
+                let waits = (waits_on(primary)? - waits) / count as f64;
+                ensure!(waits > 0.0, "{work} has not waited for the standby");
+                println!(
+                    "{millis} ms, {count} {work}: {plain:.3}, {protected:.3}, {:.1}, {waits:.2}",
+                    cpu / plain_cpu.max(1.0 / TICKS)
+                );
+            }
+            let (seconds, _) = measure(
+                primary,
+                &format!("/usr/bin/python3 {program} tcp 1 {}", standby.address()),
+            )?;
+            println!("{millis} ms, the large write through plain TCP: {seconds:.3}");
+            Ok(())
+        })?;
     }
     swarm.take_down()
 }

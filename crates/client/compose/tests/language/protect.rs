@@ -351,8 +351,9 @@ fn a_backup_made_by_hand_outlasts_the_next_scheduled_one() {
 #[test]
 fn distant_hosts_get_rounds_but_no_measurement_takes_sync_away() {
     let (mut swarm, db) = (Swarm::with(&[]), service("db", "named:/d"));
+    swarm.open_exit = "db has privileges";
     for (millis, flags, standby, said) in [
-        (1, "--protect", SYNC, "every write"),
+        (1, "--protect", SYNC, "because db has privileges"),
         (30, "", SYNC, "--protect=rounds is faster"),
         (30, "--protect=rounds", ROUNDS, "each minute"),
         (1, "", ROUNDS, "each minute"),

@@ -302,6 +302,15 @@ async fn try_out(
     let plan = stack::plan(&stack, &survey.found, args.prune).map_err(invalid)?;
     let (outcomes, whole) = trial::try_all(session, args, &survey, &plan, after).await?;
     taken::ensure_pinned(&survey, &outcomes)?;
+    // Without a change, the leader was not asked.
+    if args.dry_run || !outcomes.is_empty() {
+        let about = format!("stack {}", stack.name);
+        let message = stack::protect::judge_waits(&mut report, whole.open_exit.as_deref());
+        let message = message
+            .map_err(|question| invalid(compose::Error::new(format!("{about}: {question}"))))?;
+        let warning = message.map(|message| Warning { about, message });
+        args.advice.warn(session, warning.as_slice());
+    }
     project::warn(session, &plan.warnings);
     if !args.prune && !plan.orphans.is_empty() {
         session.console.warn(format!(

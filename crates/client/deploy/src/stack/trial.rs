@@ -31,6 +31,8 @@ pub(super) struct Whole {
     pub(super) warnings: Vec<String>,
     /// Only with `--dry-run`.
     pub(super) worse: Option<WhatIf>,
+    /// Why the stack's writes would wait for its standbys, or an empty text.
+    pub(super) open_exit: Option<String>,
 }
 
 /// Credentials expire, so new ones justify an update, but not another run of a job.
@@ -59,6 +61,7 @@ async fn try_services(
         && let Some(answer) = write::try_whole(session, args, (survey, plan), steps, after).await?
     {
         (whole.warnings, whole.worse) = (answer.warnings, answer.worse);
+        whole.open_exit = answer.open_exit;
         let plans = Vec::from_iter(answer.services.into_iter().filter_map(|it| it.plan));
         if plans.len() == steps.len() {
             return Ok((plans, whole));

@@ -54,6 +54,9 @@ pub struct CopyIn {
     pub for_its_user: bool,
 }
 
+/// The pieces of a tar that wait at a gate at once, so that a copy need not take a round trip for each.
+const GATED_PIECES: usize = 16;
+
 impl Engine {
     /// Returns a path's metadata. A final symlink is followed only if the path ends with a slash.
     ///
@@ -186,7 +189,9 @@ pub(super) fn tree(
 /// Streams a tar of a container's files, whose view is kept until the end.
 fn of_container(engine: Engine, tar: Tar, view: View, container: Arc<Container>) -> TarStream {
     let source = format!("container {}", container.id);
-    stream(tar, source, Box::pin(std::future::pending()), move || {
+    let gate = engine.gate_of(&container);
+    let ahead = if gate.is_member() { GATED_PIECES } else { 1 };
+    let pieces = stream(tar, source, Box::pin(std::future::pending()), move || {
         let _mounted = &view;
         match container.phase() {
             // Otherwise files would be silently missing.
@@ -196,7 +201,12 @@ fn of_container(engine: Engine, tar: Tar, view: View, container: Arc<Container>)
             Phase::Exited => engine.check_layer(&container.id).map_err(io::Error::other),
             _ => Ok(()),
         }
-    })
+    });
+    let confirmed = pieces.map(move |piece| {
+        let gate = gate.clone();
+        async move { gate.confirm().await.and(piece) }
+    });
+    confirmed.buffered(ahead).boxed()
 }
 
 /// Streams a tar, producing the next chunk while the previous one is being sent. A chunk is sent only if `check` passes

@@ -88,7 +88,10 @@ impl Engine {
         let removed = std::iter::from_fn(move || {
             let error = match container.phase() {
                 Phase::Removed => io::Error::other("the container was removed during the commit"),
-                _ => io::Error::other(engine.check_layer(&container.id).err()?),
+                _ => match engine.check_layer(&container.id) {
+                    Ok(()) => engine.gate_of(&container).confirm_blocking().err()?,
+                    Err(error) => io::Error::other(error),
+                },
             };
             Some(Err(error))
         });

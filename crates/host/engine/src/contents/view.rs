@@ -45,7 +45,9 @@ impl Engine {
                 Some(view) => view,
                 None => engine.mount_view(&container, scope).await?,
             };
-            isolation::blocking::<_, FilesError>(move || work(view)).await
+            let result = isolation::blocking::<_, FilesError>(move || work(view)).await;
+            engine.gate_of(&container).confirm().await?;
+            result
         })
         .await
     }

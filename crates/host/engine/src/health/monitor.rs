@@ -114,7 +114,7 @@ fn running_for(started_at: u64) -> Duration {
 
 /// Runs one probe. Returns `None` if the supervisor is lost or the container has just exited. Dropping the future, as
 /// happens when the container exits, also stops the probe's process.
-async fn run(engine: &Engine, container: &Container, probe: &Probe) -> Option<ProbeResult> {
+async fn run(engine: &Engine, container: &Arc<Container>, probe: &Probe) -> Option<ProbeResult> {
     let start = clock::now();
     let spec = ExecSpec {
         args: probe.args.clone(),
@@ -141,7 +141,7 @@ async fn run(engine: &Engine, container: &Container, probe: &Probe) -> Option<Pr
         start,
         end: clock::now(),
         exit_code,
-        output,
+        output: engine.gate_of(container).screen(output).await,
     })
 }
 

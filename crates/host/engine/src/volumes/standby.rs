@@ -78,6 +78,7 @@ pub(super) struct Standbys {
     /// When the rate allows the next step of reading a copy back.
     reads_from: Mutex<Instant>,
     streams: Mutex<streamed::Streams>,
+    pub(super) applied: Arc<volume_fs::Progress>,
     /// Whether the daily comparison of a synchronous copy is running. Only one runs at a time, so that its rate limits the
     /// whole host.
     is_comparing: AtomicBool,
@@ -95,6 +96,7 @@ impl Standbys {
             incoming: Mutex::default(),
             reads_from: Mutex::new(Instant::now()),
             streams: Mutex::default(),
+            applied: Arc::default(),
             is_comparing: AtomicBool::new(false),
         };
         for (id, directory) in standbys.all().unwrap_or_default() {

@@ -14,7 +14,7 @@ pub(super) use last_round::{LastRound, LastStreamedRound};
 pub(super) use moves::Leaving;
 pub use served::DiskWatches;
 pub(super) use served::SERVED;
-pub(crate) use served::Servers;
+pub(crate) use served::{Joined, Servers};
 
 use super::standby::Standbys;
 use super::{

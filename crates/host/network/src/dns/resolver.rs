@@ -119,6 +119,12 @@ impl ResolverContext {
         let Ok(Ok(_turn)) = timeout(patience, self.turns.acquire()).await else {
             return question.reply(Code::Refused, &[], longest);
         };
+        if !matches!(
+            timeout(patience, self.upstreams.pass_gate()).await,
+            Ok(Ok(()))
+        ) {
+            return question.reply(Code::Failed, &[], longest);
+        }
         let servers = self.upstreams.in_order(tokio::time::Instant::now());
         for server in &servers {
             let Ok(Ok(reply)) =

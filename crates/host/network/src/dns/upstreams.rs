@@ -30,6 +30,8 @@ const TRY_AGAIN: Duration = Duration::from_secs(15);
 pub struct Upstreams {
     source: Source,
     from: Option<Namespace>,
+    /// The marks that must be confirmed before a query is sent.
+    gate: Option<Arc<Path>>,
     /// For each server, the time since which queries have gone unanswered.
     unanswered: Arc<Mutex<BTreeMap<SocketAddr, Instant>>>,
 }
@@ -65,6 +67,7 @@ impl Upstreams {
         Upstreams {
             source: Source::File(Arc::new(File { path, read })),
             from: None,
+            gate: None,
             unanswered: Arc::default(),
         }
     }
@@ -75,6 +78,7 @@ impl Upstreams {
         Upstreams {
             source: Source::Given(servers.into_iter().take(SERVERS).collect()),
             from: None,
+            gate: None,
             unanswered: Arc::default(),
         }
     }
@@ -84,6 +88,22 @@ impl Upstreams {
         Upstreams {
             from: Some(namespace),
             ..self
+        }
+    }
+
+    /// Makes each query wait at the gate with these marks. A query from the member's own namespace does so anyway.
+    pub(crate) fn behind(self, gate: Option<&Path>) -> Upstreams {
+        Upstreams {
+            gate: gate.map(Arc::from),
+            ..self
+        }
+    }
+
+    /// Waits until a query that has just arrived may be sent.
+    pub(super) async fn pass_gate(&self) -> io::Result<()> {
+        match &self.gate {
+            Some(marks) => sandbox::gate::Marks::open(marks)?.confirm().await,
+            None => Ok(()),
         }
     }
 

@@ -10,13 +10,13 @@ use std::os::fd::OwnedFd;
 use tokio::io::unix::AsyncFd;
 
 /// The constants come from the kernel's `linux/netfilter/nfnetlink_queue.h`.
-const SUBSYSTEM: u16 = 3;
-const PACKET: u16 = SUBSYSTEM << 8;
-const VERDICT: u16 = SUBSYSTEM << 8 | 1;
+pub(super) const SUBSYSTEM: u16 = 3;
+pub(super) const PACKET: u16 = SUBSYSTEM << 8;
+pub(super) const VERDICT: u16 = SUBSYSTEM << 8 | 1;
 const CONFIGURE: u16 = SUBSYSTEM << 8 | 2;
 /// The attributes of a packet: its header, which begins with its ID, and its bytes.
-const PACKET_HEADER: u16 = 1;
-const PAYLOAD: u16 = 10;
+pub(super) const PACKET_HEADER: u16 = 1;
+pub(super) const PAYLOAD: u16 = 10;
 const VERDICT_HEADER: u16 = 2;
 /// The attributes of the configuration.
 const COMMAND: u16 = 1;
@@ -29,7 +29,7 @@ const COPY_PACKET: u8 = 2;
 /// The flag with which a packet continues if the queue or the socket is full.
 const FAIL_OPEN: u32 = 1;
 /// The size of the header before a message's attributes.
-const HEADER: usize = 4;
+pub(super) const HEADER: usize = 4;
 
 /// The bytes that are read of a packet: the longest IPv4 header and the ports.
 const COPIED_BYTES: u32 = 64;
@@ -67,26 +67,12 @@ impl PacketQueue {
     }
 
     fn bind(socket: Socket, number: u16, length: usize) -> io::Result<PacketQueue> {
-        let buffer = length * BUFFER_PER_PACKET;
-        setsockopt(&socket.descriptor()?, sockopt::RcvBufForce, &buffer)?;
-        let copied = [&COPIED_BYTES.to_be_bytes()[..], &[COPY_PACKET]].concat();
-        let settings = Attributes::new()
-            .bytes(COMMAND, &[BIND, 0, 0, 0])
-            .bytes(PARAMETERS, &copied)
-            .number(MAX_LENGTH, length as u32)
-            .number(MASK, FAIL_OPEN)
-            .number(FLAGS, FAIL_OPEN);
-        socket.send(&message(CONFIGURE, ACKNOWLEDGE, &header(number), &settings))?;
-        let mut error = None;
-        socket.receive(|reply| error = error.or(reply.error()))?;
-        match error {
-            Some(0) => Ok(PacketQueue {
-                readable: register(socket.descriptor()?.try_clone_to_owned()?)?,
-                socket,
-                number,
-            }),
-            error => Err(io::Error::from_raw_os_error(error.unwrap_or(libc::EPROTO))),
-        }
+        bind(&socket, number, length, COPIED_BYTES, FAIL_OPEN)?;
+        Ok(PacketQueue {
+            readable: register(socket.descriptor()?.try_clone_to_owned()?)?,
+            socket,
+            number,
+        })
     }
 
     /// Waits for packets. One that cannot be read continues at once. This is cancel safe.
@@ -117,13 +103,43 @@ impl PacketQueue {
     }
 
     fn decide(&self, id: u32, verdict: i32) {
-        let verdict = [verdict.to_be_bytes(), id.to_be_bytes()].concat();
-        let verdict = Attributes::new().bytes(VERDICT_HEADER, &verdict);
-        let sent = (self.socket).send(&message(VERDICT, 0, &header(self.number), &verdict));
+        let sent = (self.socket).send(&verdict_message(VERDICT, self.number, id, verdict));
         if let Err(error) = sent {
             tracing::debug!(%error, "a connection waits until its client tries again");
         }
     }
+}
+
+/// Makes the socket the reader of a queue with room for `length` packets, of which it gets the first `copied` bytes.
+pub(super) fn bind(
+    socket: &Socket,
+    number: u16,
+    length: usize,
+    copied: u32,
+    flags: u32,
+) -> io::Result<()> {
+    let buffer = length * BUFFER_PER_PACKET;
+    setsockopt(&socket.descriptor()?, sockopt::RcvBufForce, &buffer)?;
+    let copied = [&copied.to_be_bytes()[..], &[COPY_PACKET]].concat();
+    let settings = Attributes::new()
+        .bytes(COMMAND, &[BIND, 0, 0, 0])
+        .bytes(PARAMETERS, &copied)
+        .number(MAX_LENGTH, length as u32)
+        .number(MASK, flags)
+        .number(FLAGS, flags);
+    socket.send(&message(CONFIGURE, ACKNOWLEDGE, &header(number), &settings))?;
+    let mut error = None;
+    socket.receive(|reply| error = error.or(reply.error()))?;
+    match error {
+        Some(0) => Ok(()),
+        error => Err(io::Error::from_raw_os_error(error.unwrap_or(libc::EPROTO))),
+    }
+}
+
+pub(super) fn verdict_message(kind: u16, number: u16, id: u32, verdict: i32) -> Vec<u8> {
+    let verdict = [verdict.to_be_bytes(), id.to_be_bytes()].concat();
+    let verdict = Attributes::new().bytes(VERDICT_HEADER, &verdict);
+    message(kind, 0, &header(number), &verdict)
 }
 
 fn header(number: u16) -> [u8; HEADER] {
@@ -132,7 +148,7 @@ fn header(number: u16) -> [u8; HEADER] {
 }
 
 /// The source and the destination of a TCP packet without IPv6 extension headers.
-fn ends(packet: &[u8]) -> Option<[SocketAddr; 2]> {
+pub(super) fn ends(packet: &[u8]) -> Option<[SocketAddr; 2]> {
     let v4 = |at: usize| Some(IpAddr::from(*packet.get(at..)?.first_chunk::<4>()?));
     let v6 = |at: usize| Some(IpAddr::from(*packet.get(at..)?.first_chunk::<16>()?));
     let port = |at: usize| Some(u16::from_be_bytes(*packet.get(at..)?.first_chunk()?));

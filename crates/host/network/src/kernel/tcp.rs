@@ -1,7 +1,7 @@
 //! Queries and aborts the TCP sockets of a network namespace through `sock_diag`.
 
 use super::{KernelContext, KernelError, Namespace};
-use crate::netlink::{ACKNOWLEDGE, ALL, Attributes, Socket, find, message, u32_at};
+use crate::netlink::{ACKNOWLEDGE, ALL, Attributes, Reply, Socket, find, message, u32_at};
 use nix::sys::socket::SockProtocol;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,6 +25,8 @@ const CLOSING: u32 = 1 << 4 | 1 << 9 | 1 << 11;
 /// The attribute with `tcp_info`, and the bit that requests it.
 const INFO: u16 = 2;
 const WANT_INFO: u8 = 1 << (INFO - 1);
+/// The attribute with the socket's mark.
+const MARK: u16 = 15;
 /// Offsets in `tcp_info`: milliseconds since data was last sent and received. Both start at 0 for a new connection.
 const SINCE_SENT: usize = 44;
 const SINCE_RECEIVED: usize = 52;
@@ -84,6 +86,42 @@ impl Tcp {
         let open = || Socket::open(SockProtocol::NetlinkSockDiag);
         let socket = namespace.run(open).await?;
         socket.map(Tcp).tried(tried)
+    }
+
+    /// As [`Tcp::of`], for the calling thread's namespace.
+    pub(crate) fn here() -> io::Result<Tcp> {
+        Socket::open(SockProtocol::NetlinkSockDiag).map(Tcp)
+    }
+
+    /// The bytes that were written to a connection, but not sent yet. `None` unless its socket is found, and has this mark.
+    pub(crate) fn unsent(&self, asked: Connection, mark: u32) -> Option<u32> {
+        let mut question = [0; QUESTION];
+        let family = if asked.local.is_ipv4() {
+            libc::AF_INET
+        } else {
+            libc::AF_INET6
+        };
+        question[..3].copy_from_slice(&[family as u8, libc::IPPROTO_TCP as u8, WANT_INFO]);
+        let identity = &mut question[ASKED_IDENTITY - IDENTITY.start..];
+        for (end, (port, address)) in [asked.local, asked.peer].into_iter().zip(ENDS) {
+            let octets = crate::nft::octets(&end.ip());
+            identity[port..][..2].copy_from_slice(&end.port().to_be_bytes());
+            identity[address..][..octets.len()].copy_from_slice(&octets);
+        }
+        // Any socket with these ends.
+        question[QUESTION - 8..].fill(0xff);
+        let question = message(SOCKETS_BY_FAMILY, 0, &question, &Attributes::new());
+        self.0.send(&question).ok()?;
+        let mut unsent = None;
+        let note = |reply: Reply<'_>| {
+            let is_it = reply.kind == SOCKETS_BY_FAMILY && connection(reply.data) == Some(asked);
+            let attribute = |kind| find(reply.data.get(SOCKET..).filter(|_| is_it)?, kind);
+            if attribute(MARK).and_then(|it| u32_at(it, 0)) == Some(mark) {
+                unsent = attribute(INFO).and_then(|it| u32_at(it, UNSENT));
+            }
+        };
+        self.0.receive(note).ok()?;
+        unsent
     }
 
     /// The ports with a listening socket.

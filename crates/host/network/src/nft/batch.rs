@@ -60,6 +60,17 @@ pub(super) fn create_owned(name: &str, table: &Table) -> Message {
     batch.finish()
 }
 
+/// Replaces the elements of the sets that `table` has. Nothing else of the existing table changes.
+pub(super) fn refill(name: &str, table: &Table) -> Message {
+    let mut batch = Batch::new(name);
+    for (name, set) in &table.sets {
+        let all = batch.of_table().text(2, name);
+        batch.message(DELETE_ELEMENTS, 0, &format!("elements of set {name}"), &all);
+        batch.elements(NEW_ELEMENTS, name, set.elements.iter());
+    }
+    batch.finish()
+}
+
 /// Removes the table with this name, if it exists.
 pub(super) fn remove(name: &str) -> Message {
     Batch::without(name).finish()

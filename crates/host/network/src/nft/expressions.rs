@@ -489,19 +489,28 @@ pub(super) fn unreachable() -> Attributes {
 /// The flag with which a packet continues if no process reads its queue.
 const BYPASS: u16 = 1;
 
-/// Puts the packet into the netfilter queue with this number.
-pub(super) fn enqueue(number: u16) -> Attributes {
+/// A netfilter queue, and whether its packets continue while no program reads it. Otherwise they are dropped.
+#[derive(Clone, Copy, Default)]
+pub(super) struct QueueRule {
+    pub(super) number: u16,
+    pub(super) bypasses: bool,
+}
+
+/// Puts the packet into a netfilter queue.
+pub(super) fn enqueue(QueueRule { number, bypasses }: QueueRule) -> Attributes {
     let data = Attributes::new()
         .bytes(1, &number.to_be_bytes())
         .bytes(2, &1_u16.to_be_bytes())
-        .bytes(3, &BYPASS.to_be_bytes());
+        .bytes(3, &(BYPASS * u16::from(bypasses)).to_be_bytes());
     expression("queue", data)
 }
 
 /// As [`enqueue`], with the target of iptables, for a kernel without `nft_queue`.
-pub(super) fn enqueue_as_iptables(number: u16) -> Attributes {
+pub(super) fn enqueue_as_iptables(QueueRule { number, bypasses }: QueueRule) -> Attributes {
     const REVISION: u32 = 3;
-    let info = [number, 1, BYPASS, 0].map(u16::to_ne_bytes).concat();
+    let info = [number, 1, BYPASS * u16::from(bypasses), 0]
+        .map(u16::to_ne_bytes)
+        .concat();
     let data = Attributes::new().text(1, "NFQUEUE").number(2, REVISION);
     expression("target", data.bytes(3, &info))
 }

@@ -5,8 +5,8 @@
 
 use super::exchange::{exchange, open};
 use super::expressions::{
-    Family, Verdict, decide, enqueue, enqueue_as_iptables, is_family, is_in, is_not_by_loopback,
-    is_opening, is_to_local, load_destination, load_port,
+    Family, QueueRule, Verdict, decide, enqueue, enqueue_as_iptables, is_family, is_in,
+    is_not_by_loopback, is_opening, is_to_local, load_destination, load_port,
 };
 use super::host::RAW;
 use super::spread::address_kind;
@@ -42,7 +42,7 @@ impl Support {
     /// those of one namespace.
     fn attempt<T>(
         &mut self,
-        queue: u16,
+        queue: QueueRule,
         mut create: impl FnMut(Attributes) -> Result<T, NftError>,
     ) -> Result<T, NftError> {
         let mut first = None;
@@ -64,6 +64,18 @@ impl Support {
         }
         second.map_err(|error| first.unwrap_or(error))
     }
+}
+
+/// Calls `create` with each expression for this rule that the kernel may have, until it succeeds.
+pub(super) fn with_enqueue<T>(
+    rule: QueueRule,
+    create: impl FnMut(Attributes) -> Result<T, NftError>,
+) -> Result<T, NftError> {
+    // The lock is not held during the transactions, because asynchronous code takes it.
+    let mut support = *isolation::lock(&SUPPORT);
+    let created = support.attempt(rule, create);
+    *isolation::lock(&SUPPORT) = support;
+    created
 }
 
 fn is_lack(error: &NftError) -> bool {
@@ -101,11 +113,11 @@ impl QueueTable {
             let table = table(enqueue);
             exchange(&socket, &batch::create_owned(NAME, &table)).map(|()| table)
         };
-        // The lock is not held during the transactions, because asynchronous code takes it.
-        let mut support = *isolation::lock(&SUPPORT);
-        let created = support.attempt(queue, create);
-        *isolation::lock(&SUPPORT) = support;
-        let empty = created?;
+        let rule = QueueRule {
+            number: queue,
+            bypasses: true,
+        };
+        let empty = with_enqueue(rule, create)?;
         Ok(QueueTable {
             socket,
             written: empty.clone(),
@@ -189,13 +201,15 @@ mod tests {
     /// Makes an attempt whose transactions end with these error numbers, or with 0, and returns whether it succeeds.
     fn attempt(support: &mut Support, answers: &[i32]) -> bool {
         let mut answers = answers.iter();
-        let created = support.attempt(0, |_| match *answers.next().expect("no more") {
-            0 => Ok(()),
-            number => Err(NftError::Refused {
-                what: String::new(),
-                error: io::Error::from_raw_os_error(number),
-                words: String::new(),
-            }),
+        let created = support.attempt(QueueRule::default(), |_| {
+            match *answers.next().expect("no more") {
+                0 => Ok(()),
+                number => Err(NftError::Refused {
+                    what: String::new(),
+                    error: io::Error::from_raw_os_error(number),
+                    words: String::new(),
+                }),
+            }
         });
         assert_eq!(answers.next(), None);
         created.is_ok()

@@ -9,6 +9,7 @@ use super::view::View;
 use super::{Joining, PlaneError};
 use crate::dns::{Exception, Exceptions, SocketStore, Sockets, Upstreams};
 use crate::kernel::{KernelError, Kind, Link, Links, Mac, Namespace, ReturnRoute, Veth, sysctl};
+use crate::nft::gate::GateTable;
 use crate::nft::{ContainerRules, Filter, Ingress, Mesh, Overlap};
 use crate::queue::Queue;
 use ipnet::IpNet;
@@ -57,9 +58,12 @@ struct ContainerVeth<'a> {
 
 impl Container {
     /// Creates an empty namespace.
-    pub(crate) async fn make(record: Record, path: &Path) -> Result<Container, KernelError> {
+    pub(crate) async fn make(record: Record, path: &Path) -> Result<Container, PlaneError> {
         let namespace = Namespace::make(path).await?;
         namespace.run(settings).await??;
+        if record.joining.gate.is_some() {
+            namespace.run(|| GateTable::open()?.create()).await??;
+        }
         Ok(Container::adopt(record, namespace, None))
     }
 
@@ -327,11 +331,12 @@ impl Container {
         let Joining {
             nameservers,
             outside,
+            gate,
             ..
         } = &self.record.joining;
         // A container without external access must not use the host's servers either: queries can leak secrets.
         if nameservers.is_empty() && *outside {
-            return host.clone();
+            return host.clone().behind(gate.as_deref());
         }
         let servers = nameservers.iter();
         let servers = servers.map(|server| SocketAddr::new(*server, DNS_PORT));

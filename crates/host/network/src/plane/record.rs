@@ -138,12 +138,15 @@ impl Record {
         for address in &self.joining.nameservers {
             let _ = writeln!(text, "nameserver {address}");
         }
+        if let Some(marks) = &self.joining.gate {
+            let _ = writeln!(text, "gate {}", marks.display());
+        }
         text
     }
 
     fn parse(task: TaskId, text: &str) -> Option<Record> {
         let (mut attachments, mut outside, mut nameservers) = (Vec::new(), None, Vec::new());
-        let mut ports = Vec::new();
+        let (mut ports, mut gate) = (Vec::new(), None);
         for line in text.lines() {
             let mut words = line.split(' ');
             match words.next()? {
@@ -165,6 +168,7 @@ impl Record {
                     address: words.next().map(str::parse).transpose().ok()?,
                 }),
                 "nameserver" => nameservers.push(words.next()?.parse().ok()?),
+                "gate" => gate = Some(line.split_once(' ')?.1.into()),
                 _ => {}
             }
         }
@@ -174,6 +178,7 @@ impl Record {
             outside: outside.is_some(),
             ports,
             nameservers,
+            gate,
         };
         Some(Record { joining, outside })
     }
@@ -185,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_record_is_read_as_it_was_written() {
-        let text = "network net1 10.0.1.5/24 fd00::5/64\nnetwork net2 10.0.2.7/24\noutside 172.18.0.3/16\nport udp 5353 53\nport tcp 8080 80 127.0.0.1\nnameserver 1.1.1.1\n";
+        let text = "network net1 10.0.1.5/24 fd00::5/64\nnetwork net2 10.0.2.7/24\noutside 172.18.0.3/16\nport udp 5353 53\nport tcp 8080 80 127.0.0.1\nnameserver 1.1.1.1\ngate /run/a b/gate\n";
         let record = Record::parse("t".into(), text).unwrap();
         assert_eq!(record.text(), text);
         assert!(record.joining.outside);

@@ -639,6 +639,9 @@ impl Shared {
                 return Err(error);
             }
         }
+        if let Some(gate) = &task.gate {
+            super::gates::follow(&state.containers, gate).await?;
+        }
         if task.is_alone() {
             return Ok(());
         }
@@ -737,6 +740,7 @@ impl Shared {
     /// Blocks all traffic to and from a container. The caller must remove the rest.
     pub(super) async fn leave(&self, state: &mut State, task: &TaskId) -> Option<Container> {
         let container = state.containers.remove(task)?;
+        super::gates::leave(&state.containers, &container.record.joining).await;
         let closed = match self.links.some(container.devices()).await {
             Ok(devices) => container::close(&self.links, &devices, task).await,
             Err(error) => Err(error),

@@ -189,6 +189,10 @@ pub struct Status {
     pub shortage: String,
     /// Why no automatic failover begins although the primary is down or cannot use its volumes, if so.
     pub obstacle: String,
+    /// With `sync=write`, whether output commit is on: the stack's gate waits for the standbys in place of the writers.
+    pub has_gate: bool,
+    /// With `sync=write`, why it is not on.
+    pub wait_reason: String,
 }
 
 /// What the leader has heard about one standby.

@@ -38,6 +38,7 @@ pub(super) fn task(id: &str, desired: DesiredState) -> AssignedTask {
         stamp: String::new(),
         initializes: false,
         is_closed: false,
+        is_gated: false,
         awaited: Default::default(),
     }
 }

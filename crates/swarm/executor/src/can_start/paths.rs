@@ -57,6 +57,7 @@ pub(super) fn check(
         stamp: String::new(),
         initializes: false,
         is_closed: false,
+        is_gated: false,
         awaited: Default::default(),
     };
     for slot in question.slots.min(1)..=question.slots {

@@ -43,6 +43,7 @@ pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
         stamp: String::new(),
         initializes: false,
         is_closed: false,
+        is_gated: false,
         awaited: Default::default(),
     }
 }

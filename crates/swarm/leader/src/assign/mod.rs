@@ -316,6 +316,7 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
         stamp: view.stamp_of(&task.service).cloned().unwrap_or_default(),
         initializes: orchestrator::initializes(view, task),
         is_closed: view.is_closed(),
+        is_gated: view.is_gated(task),
         awaited: awaited_ports(view, task),
     }
 }

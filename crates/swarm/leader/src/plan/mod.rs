@@ -61,6 +61,10 @@ pub fn plan_as(
 ) -> Result<WritePlan, ControlError> {
     let (subject, grant) = (Subject::of(&write)?, &actor.grant);
     let is_reviewed = matches!(write, Write::MoveVolume { .. });
+    let stack = match &write {
+        Write::Stack(write) => Some(write.name.clone()),
+        _ => None,
+    };
     let before = state.clone();
     let mut ids = SequentialIds::default();
     let mut context = RequestContext {
@@ -144,6 +148,7 @@ pub fn plan_as(
     notes.extend(routes);
     if matches!(subject, Subject::Deploy(_)) {
         plan.parts = parts::of(&plan, notes, &own, (&before, &state));
+        plan.open_exit = stack.map(|it| state.open_exit(&it).unwrap_or_default());
     } else {
         plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
     }

@@ -32,6 +32,7 @@ pub(super) fn inventory(store: &Store, node: &NodeId) -> Inventory {
             stamp: String::new(),
             initializes: false,
             is_closed: false,
+            is_gated: false,
             awaited: Default::default(),
         };
         (task.id.clone(), (has, task.status.clone()))

@@ -9,6 +9,7 @@ mod in_step;
 mod labels;
 mod one_host;
 mod outages;
+mod output_commit;
 mod patience;
 mod reboots;
 mod remedies;
@@ -154,6 +155,7 @@ impl Swarm {
             leased: vec!["data".into()],
             served: Vec::from_iter(self.has_server.then(|| model::volume::standby::Served {
                 volume: "data".into(),
+                wait_reason: String::new(),
                 request: None,
             })),
             copies: copies.chain(dropped.map(|it| copy(&it.id))).collect(),

@@ -90,6 +90,7 @@ impl Hosts<'_> {
                 let standbys = state.members.iter().map(|it| it.id.clone()).collect();
                 let served = Served {
                     volume: claim.volume.clone(),
+                    wait_reason: String::new(),
                     request: lacks_one.then(|| InStep {
                         standbys,
                         ..state.list()

@@ -119,6 +119,15 @@ impl StandbyState {
         }
     }
 
+    /// See [`Engine::end_early_answers`].
+    pub async fn end_early_answers(&self) {
+        let ended = with_engine(&self.engine, |engine| {
+            engine.end_early_answers();
+            Ok(())
+        });
+        drop(timeout(SUSPEND_LIMIT, ended).await);
+    }
+
     /// Ends all rounds, and deletes their snapshots. Lets the next daemon resume the streams.
     pub async fn close(&self) {
         isolation::lock(&self.sources).clear();

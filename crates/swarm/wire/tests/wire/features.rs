@@ -29,7 +29,7 @@ fn evidence(feature: Feature) -> &'static str {
         StackSettings => "Stack.settings ",
         Returns => "StackRevision.may_return ",
         RestoreUsers => "StackRestore.user ",
-        MoveCauses | LogCopies => "Stack.settings ",
+        MoveCauses | LogCopies | OutputCommit => "Stack.settings ",
         HostRoutes => "NodeDescription.routes ",
     }
 }

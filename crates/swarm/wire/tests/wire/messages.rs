@@ -492,6 +492,7 @@ fn plan() -> BoxedStrategy<WritePlan> {
                 unplaced,
                 unchanged,
                 service: notes.concat(),
+                open_exit: notes.first().cloned(),
                 parts: Vec::from_iter(fails.then(WritePlan::default)),
                 notes,
                 fails,
@@ -619,6 +620,7 @@ pub(crate) fn assignments() -> BoxedStrategy<Assignments> {
                 default_log_driver,
                 initializes: task.slot % 2 == 0,
                 is_closed: task.slot % 3 == 0,
+                is_gated: task.slot % 2 == 0,
                 awaited: model::listening::AwaitedPorts {
                     ports: vec![80, task.slot as u16],
                     required: vec![80],

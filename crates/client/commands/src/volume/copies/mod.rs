@@ -87,6 +87,11 @@ pub(super) async fn list(session: &mut Session, args: &CopiesArgs) -> Result<()>
     let rows = inventory.entries.iter();
     let rows = rows.map(|entry| entry_row(&inventory, entry)).collect();
     format.write(session, &LAYOUT, rows)?;
+    let standbys = inventory.claim().and_then(|it| it.standbys.as_ref());
+    let is_plain = args.format.is_none() && !args.quiet;
+    if let Some(it) = standbys.filter(|it| is_plain && !it.wait_reason.is_empty()) {
+        (session.console).line_err(format!("Output commit is off: {}.", it.wait_reason));
+    }
     for gap in &gaps {
         session.console.line_err(format!("WARNING: {}", gap.text));
     }

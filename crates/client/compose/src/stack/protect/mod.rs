@@ -38,8 +38,8 @@ pub use names::{anonymous_volume, directory_volume};
 pub use options::{Mode, Options, PROTECTED, remembered, spellings};
 pub use record::completed;
 pub use risks::ask;
-pub use standbys::has_data;
 pub(super) use standbys::needs_claim;
+pub use standbys::{Distance, has_data, judge_waits};
 pub use stores::converts_dump;
 pub use traefik_routes::replace_traefik_networks;
 pub use volumes::{ensure_none_is_dropped, ensure_none_is_left};
@@ -120,6 +120,8 @@ pub struct Report {
     pub losses: Vec<Loss>,
     /// Lines that name the files, variables and ports that change.
     pub changes: Vec<String>,
+    /// Present if the hosts are far apart, and the user has not chosen the kind of standbys.
+    pub distance: Option<Distance>,
     /// What the stack has after the deploy. It is yet to be [`completed`].
     pub record: Option<StackRecord>,
 }

@@ -13,7 +13,7 @@ use notation::mounts::{
 use super::backups::{self, BACKUP_LABEL};
 use super::hosts::shares_host;
 use super::volumes::is_single;
-use super::{Decision, Loss, Mode, PROTECTED, Work, is_listed, mounts};
+use super::{Decision, Loss, Mode, PROTECTED, Report, Work, is_listed, mounts};
 use crate::Warning;
 use crate::stack::Stack;
 
@@ -23,7 +23,8 @@ const BEFORE_LABEL: &str = "starling.snapshot.before";
 const ROUNDS: &str = "every=1m,failover=auto";
 const ROUNDS_LOSE: &str = "with `--protect=rounds`, a lost host loses up to 5 minutes of writes";
 
-/// The round trip from which a deploy asks for the kind of standbys, in nanoseconds. With `sync`, a client would get under 100 writes a second.
+/// The round trip from which a deploy whose writes would wait asks for the kind of standbys, in nanoseconds. A client would get
+/// under 100 writes a second.
 const DISTANT: i64 = 10_000_000;
 /// Rounds stay down to this one, so that hosts near the limit do not replace their tasks with each deploy.
 const CLOSE: i64 = DISTANT / 2;
@@ -341,15 +342,61 @@ fn group_of(own: &Uses, uses: &[Uses]) -> BTreeSet<usize> {
     group
 }
 
+/// Whether a protected service of the stack runs with these standbys.
+fn has_had(work: &Work<'_>, standby: &str) -> bool {
+    let mut labels = work.facts.deployed.iter().map(|it| &it.spec.labels);
+    labels.any(|it| {
+        it.contains_key(PROTECTED) && it.get(STANDBY_LABEL).is_some_and(|value| value == standby)
+    })
+}
+
+/// How far apart the hosts of a stack with `sync=write` are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Distance {
+    millis: i64,
+    /// Whether the stack does not run with such standbys yet.
+    is_new: bool,
+}
+
+/// Completes a report with the leader's word on why the stack's writes would wait, which is empty if only its answers do.
+/// Returns a warning, if one is due.
+///
+/// # Errors
+/// With a question for the user, if the writes would begin to wait for distant hosts.
+pub fn judge_waits(report: &mut Report, open_exit: Option<&str>) -> Result<Option<String>, String> {
+    if open_exit == Some("") {
+        return Ok(None);
+    }
+    let because = open_exit
+        .map(|it| format!(", because {it}"))
+        .unwrap_or_default();
+    let has_waits = report
+        .decisions
+        .iter()
+        .any(|it| it.standby.contains("sync=write"));
+    if has_waits && open_exit.is_some() {
+        let text = format!(
+            "Each write waits for a standby{because}. Otherwise only the stack's answers would."
+        );
+        report.summary.push(text);
+    }
+    match report.distance {
+        Some(Distance {
+            millis,
+            is_new: true,
+        }) => Err(format!(
+            "the hosts are {millis} ms apart: with `--protect=sync`, no write is lost, but each waits that long{because}; {ROUNDS_LOSE}"
+        )),
+        Some(Distance { millis, .. }) => Ok(Some(format!(
+            "the hosts are {millis} ms apart, and each write waits that long: --protect=rounds is faster, but a lost host then loses up to 5 minutes"
+        ))),
+        None => Ok(None),
+    }
+}
+
 /// Only a user chooses to lose writes, so a measurement never leads to rounds. Fails with the question for that user.
 fn choose(work: &Work<'_>) -> Result<&'static str, String> {
-    let protected = work.facts.deployed.iter().map(|it| &it.spec.labels);
-    let protected = Vec::from_iter(protected.filter(|it| it.contains_key(PROTECTED)));
-    let had = |text: &str| {
-        protected
-            .iter()
-            .any(|labels| labels.get(STANDBY_LABEL).is_some_and(|value| value == text))
-    };
+    let had = |text: &str| has_had(work, text);
     let round_trip = work.facts.swarm.round_trip;
     match work.options.mode {
         Some(Mode::Sync) => Ok(SYNC),
@@ -361,26 +408,24 @@ fn choose(work: &Work<'_>) -> Result<&'static str, String> {
         _ if work.facts.remaps_users => Err(format!(
             "with userns-remap, standbys cannot get every write: {ROUNDS_LOSE}"
         )),
-        _ if round_trip >= DISTANT => Err(format!(
-            "the hosts are {} ms apart: with `--protect=sync`, no write is lost, but each waits that long; {ROUNDS_LOSE}",
-            round_trip / 1_000_000
-        )),
         _ => Ok(SYNC),
     }
 }
 
 fn summarize(work: &mut Work<'_>, standby: &str) {
     let (swarm, rows) = (&work.facts.swarm, &work.report.decisions);
-    let apart = format!("the hosts are {} ms apart", swarm.round_trip / 1_000_000);
     let is_chosen = work.options.mode != Some(Mode::Auto);
     let mut warnings = Vec::new();
     if rows.iter().any(|it| it.standby == standby) {
         work.report.summary.push(match standby {
-            SYNC => "Standbys get every write, and take over by themselves. Each new file waits about five round trips for them; --protect=rounds avoids that.".into(),
+            SYNC => "Standbys get every write, and take over by themselves.".into(),
             _ => "Standbys get a copy each minute, and take over by themselves. A lost host loses the writes since then, at most those of 5 minutes.".into(),
         });
         let is_slow = standby == SYNC && !is_chosen && swarm.round_trip >= DISTANT;
-        warnings.extend(is_slow.then(|| format!("{apart}, and each write waits that long: --protect=rounds is faster, but a lost host then loses up to 5 minutes")));
+        work.report.distance = is_slow.then_some(Distance {
+            millis: swarm.round_trip / 1_000_000,
+            is_new: !has_had(work, SYNC),
+        });
     }
     let new = rows
         .iter()

@@ -43,9 +43,14 @@ fn each_lasting_condition_is_asked_about_once() {
 #[test]
 fn only_a_user_chooses_rounds() {
     let (mut swarm, db) = (Swarm::with(&[]), service("db", "named:/d"));
-    swarm.facts.swarm.round_trip = 12_000_000;
+    let mut closed = Swarm::with(&[]);
+    closed.facts.swarm.round_trip = 40_000_000;
+    closed.deploy(&db, "--protect").unwrap();
+    assert_eq!(closed.label("db", "standby"), SYNC);
+    (swarm.facts.swarm.round_trip, swarm.open_exit) = (12_000_000, "db has privileges");
     let refusal = swarm.deploy(&db, "--protect").unwrap_err();
     has(&refusal, "12 ms apart: with `--protect=sync`");
+    has(&refusal, "because db has privileges");
     swarm.deploy("db: {image: i}", "--protect").unwrap();
     has(&swarm.deploy(&db, "").unwrap_err(), "`--protect=rounds`");
     swarm.deploy(&db, "--protect=rounds").unwrap();

@@ -101,6 +101,8 @@ pub(super) struct Swarm {
     pub(super) facts: Facts,
     /// The volumes that every image declares.
     pub(super) declared: Vec<String>,
+    /// The leader's reason why the stack's writes would wait.
+    pub(super) open_exit: &'static str,
     /// Whether the images can be read.
     pub(super) reads_images: bool,
     pub(super) networks: Vec<Network>,
@@ -140,6 +142,7 @@ impl Swarm {
             variables: Texts::new(),
             keeps_orphans: false,
             removed: None,
+            open_exit: "",
             environment: [("HOME".into(), "/ann".into())].into(),
         };
         swarm.check_out(files);
@@ -327,8 +330,11 @@ impl Swarm {
                 &self.disk,
                 &mut warnings,
             );
-            let report =
+            let mut report =
                 report.map_err(|(refusals, losses)| refused(&refusals, &losses).unwrap_err())?;
+            let message = protect::judge_waits(&mut report, Some(self.open_exit))?;
+            let about = String::new();
+            warnings.extend(message.map(|message| compose::Warning { about, message }));
             self.losses = report.losses;
             self.changes.clone_from(&report.changes);
             refused(&[], &self.losses)?;

@@ -76,7 +76,7 @@ pub(super) async fn run(
     };
     let how = match ran {
         Ok(Ok(result)) if result.exit_code == 0 => return Ok(()),
-        Ok(Ok(result)) => failure(&result),
+        Ok(Ok(result)) => engine.gate_of(writer).screen(failure(&result)).await,
         Ok(Err(error)) => format!("cannot be run there: {error}"),
         Err(_) => format!("was killed after {} minutes", TIME_LIMIT.as_secs() / 60),
     };

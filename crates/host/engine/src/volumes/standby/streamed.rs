@@ -171,7 +171,7 @@ impl Engine {
                     stream
                 }
                 Entry::Vacant(vacant) => {
-                    let replica = new_replica(directory, name);
+                    let replica = new_replica(directory, name).beside(&standbys.applied, name);
                     vacant.insert(Stream {
                         socket: own,
                         comparisons: replica.comparisons(),
@@ -197,6 +197,7 @@ impl Engine {
 
     /// Ends the streams of all copies, and stores their positions, so that the next daemon need not catch up.
     pub fn suspend_streams(&self) {
+        self.forget_gate_orders();
         let standbys = &self.0.volumes.standbys;
         let copies = BTreeSet::from_iter(
             lock(&standbys.streams)

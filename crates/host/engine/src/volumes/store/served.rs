@@ -64,6 +64,16 @@ pub(super) enum Need {
     Tracking,
 }
 
+/// A server's part in output commit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Joined {
+    /// See [`Status::gate`].
+    Gate(u64),
+    /// It is of 0.7.0.
+    TooOld,
+    Ended,
+}
+
 type Obstacles = BTreeMap<String, String>;
 
 impl Servers {
@@ -202,6 +212,31 @@ impl Store {
         self.server_for(name).ok().filter(|it| !is_absent(it))
     }
 
+    /// The volumes that have, or have had, a server.
+    pub(crate) fn served_names(&self) -> impl Iterator<Item = String> + use<> {
+        entries(&self.servers.directory).flat_map(|it| it.file_name().into_string())
+    }
+
+    /// What a volume's server has joined. It is asked, unless it has last reported the gate `expected`.
+    pub(crate) fn gate_of_server(&self, name: &str, expected: u64) -> io::Result<Joined> {
+        let last = lock(&self.servers.statuses)
+            .get(name)
+            .and_then(|it| it.gate);
+        let status = match self.server_of(name) {
+            Some(_) if last == Some(expected) => return Ok(Joined::Gate(expected)),
+            Some(server) => server.exchange(None)?,
+            None => None,
+        };
+        Ok(status.map_or(Joined::Ended, |it| {
+            it.gate.map_or(Joined::TooOld, Joined::Gate)
+        }))
+    }
+
+    /// See [`volume_fs::Progress::leave`].
+    pub(crate) fn leave_streams(&self) {
+        self.standbys.applied.leave();
+    }
+
     /// A volume's server, if the marker ensures that it sees all writes from now on. Otherwise the error says why there is
     /// none.
     pub(crate) fn marked_server(&self, name: &str) -> io::Result<Server> {
@@ -272,6 +307,7 @@ impl Store {
             return Ok(direct);
         }
         disk::create_private_dir(&self.servers.directory.join(name))?;
+        lock(&self.servers.statuses).remove(name);
         server.start(Path::new("/proc/self/exe"), &direct)?;
         self.note_change();
         // The server need not wait for the leader's order, because without the marker no standby counts as in step.
@@ -365,8 +401,7 @@ impl Engine {
         let engine = self.clone();
         let work = move || {
             let store = &engine.0.volumes;
-            let running =
-                entries(&store.servers.directory).flat_map(|it| it.file_name().into_string());
+            let running = store.served_names();
             let (mut served, mut obstacles) = (Vec::new(), BTreeMap::new());
             for name in
                 BTreeSet::from_iter(running.chain(orders.iter().map(|it| it.volume.clone())))
@@ -381,6 +416,12 @@ impl Engine {
             *lock(&store.servers.obstacles) = obstacles;
             lock(&store.servers.statuses)
                 .retain(|name, _| served.iter().any(|it| it.volume == *name));
+            engine.review_gates(&orders);
+            for it in &mut served {
+                // An empty text would say that output commit is on.
+                let reason = engine.wait_reason(&it.volume);
+                it.wait_reason = reason.unwrap_or_else(|| "it has no order yet".into());
+            }
             lock(&store.servers.sizes).retain(|name, _| served.iter().any(|it| it.volume == *name));
             served
         };
@@ -437,6 +478,7 @@ impl Engine {
         let users = lock(&entry.mounted_for).clone();
         let status = store.server_of(&volume)?.exchange(order.map(order_of));
         if matches!(status, Ok(None)) {
+            lock(&store.servers.statuses).remove(&volume);
             self.kill_users(&volume, &users);
         }
         let status = status.ok().flatten();
@@ -456,7 +498,11 @@ impl Engine {
                 }
             },
         );
-        Some(Served { volume, request })
+        Some(Served {
+            volume,
+            request,
+            wait_reason: String::new(),
+        })
     }
 
     fn kill_users(&self, volume: &str, users: &BTreeSet<String>) {
@@ -508,8 +554,7 @@ impl Engine {
                     && matches!(server.exchange(Some(Order::Alone)), Ok(Some(_)))
             })
         };
-        let running = entries(&store.servers.directory).flat_map(|it| it.file_name().into_string());
-        let kept = BTreeSet::from_iter(running.filter(stays));
+        let kept = BTreeSet::from_iter(store.served_names().filter(stays));
         served.retain(|name, _| !kept.contains(name) && store.server_of(name).is_some());
         for name in served.keys() {
             store.server_for(name)?.uncover(&store.data_of(name))?;
@@ -524,6 +569,7 @@ impl Engine {
             let users = lock(&entry.mounted_for).clone();
             self.kill_users(&name, &users);
         }
+        self.review_gates(&[]);
         Ok(())
     }
 

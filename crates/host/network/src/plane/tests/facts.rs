@@ -292,6 +292,7 @@ impl Facts {
             outside: false,
             ports: Vec::new(),
             nameservers: Vec::new(),
+            gate: None,
         }
     }
 

@@ -39,6 +39,8 @@ pub struct Served {
     pub volume: String,
     /// The list that the server asks for.
     pub request: Option<InStep>,
+    /// Why its writers wait for the standbys, instead of the stack's gate. Empty if they do not.
+    pub wait_reason: String,
 }
 
 /// The order for a volume's server. A node gets no order for a volume that is claimed on another node, so the writers
@@ -55,6 +57,8 @@ pub struct Serve {
     pub incomplete: Vec<StandbyId>,
     /// The members that are in step.
     pub list: InStep,
+    /// Whether the stack's gate may wait for the standbys in place of the writers.
+    pub has_gate: bool,
 }
 
 impl Standbys {

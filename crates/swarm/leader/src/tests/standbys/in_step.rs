@@ -21,6 +21,7 @@ pub(super) fn ask(s: &mut Swarm, node: &str) -> Orders {
     let standbys = Vec::from_iter(s.state().members.last().map(|it| it.id.clone()));
     let served = vec![Served {
         volume: "data".into(),
+        wait_reason: String::new(),
         request: Some(InStep {
             standbys,
             ..s.state().list()
@@ -45,6 +46,7 @@ pub(super) fn keep_in_step(_: &str, orders: &Orders, report: &mut Report) -> boo
         .retain(|it| orders.serve.iter().all(|own| own.volume != it.volume));
     report.served.extend(orders.serve.iter().map(|it| Served {
         volume: it.volume.clone(),
+        wait_reason: String::new(),
         request: (it.list.standbys != it.members).then(|| InStep {
             standbys: it.members.clone(),
             ..it.list.clone()
@@ -500,6 +502,7 @@ fn a_manager_that_continues_alone_ends_the_failover_of_two_volumes_once() {
     s.edit = |node, orders, report| {
         report.served.push(Served {
             volume: "logs".into(),
+            wait_reason: String::new(),
             request: None,
         });
         keep_in_step(node, orders, report)

@@ -66,6 +66,7 @@ fn large(node: &str, orders: &Orders, report: &mut Report) -> bool {
 pub(super) fn listing(_: &str, orders: &Orders, report: &mut Report) -> bool {
     report.served = Vec::from_iter(orders.serve.iter().map(|it| Served {
         volume: it.volume.clone(),
+        wait_reason: String::new(),
         request: (it.list.standbys != it.members).then(|| InStep {
             standbys: it.members.clone(),
             ..it.list.clone()

@@ -63,7 +63,7 @@ impl Swarm {
             .unwrap()
     }
 
-    fn make_managers(&mut self, nodes: &[&str]) {
+    pub(super) fn make_managers(&mut self, nodes: &[&str]) {
         for node in nodes {
             let manager = Some(model::node::ManagerStatus {
                 raft_id: node.as_bytes()[0].into(),

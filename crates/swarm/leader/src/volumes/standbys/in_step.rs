@@ -11,6 +11,9 @@ use store::Store;
 /// In place of [`SILENCE`], for a host that is up without its daemon. A restart takes about 2 s, and commits wait meanwhile.
 const RESTART_SILENCE: Duration = Duration::from_secs(6);
 
+/// The characters that are kept of a node's reason for waits.
+const MAX_REASON: usize = 512;
+
 /// Whether the claims of all volumes of the group list the member.
 pub(crate) fn is_listed(view: &Store, state: &Standbys, member: &Member) -> bool {
     let of = |volume: &String| view.claim(volume)?.standbys.as_deref();
@@ -54,6 +57,7 @@ pub(super) fn order(claim: &Claim) -> Option<Serve> {
         members: state.members.iter().map(|it| it.id.clone()).collect(),
         list: state.list(),
         incomplete: Vec::new(),
+        has_gate: false,
     })
 }
 
@@ -64,7 +68,11 @@ impl Coordinator {
         &mut self,
         view: &Store,
         node: &NodeId,
-        Served { volume, request }: Served,
+        Served {
+            volume,
+            request,
+            wait_reason,
+        }: Served,
     ) -> Option<Serve> {
         let claim = view.claim(&volume);
         if claim.is_some_and(|it| it.node != *node) {
@@ -83,6 +91,10 @@ impl Coordinator {
                 ..Serve::default()
             });
         };
+        if let Some(notes) = self.groups.get_mut(&state.term) {
+            let reason = wait_reason.chars().take(MAX_REASON).collect();
+            notes.wait_reasons.insert(volume.clone(), reason);
+        }
         self.requests
             .extend(request.filter(|it| state.takes(it)).map(|it| (volume, it)));
         None
@@ -142,9 +154,11 @@ impl Coordinator {
             .iter()
             .filter(|it| !self.is_complete(view, group.state, it, now));
         let orders = group.claims.iter().filter_map(|it| order(it));
+        let has_gate = super::output_commit::obstacle(view, group).is_none();
         orders
             .map(|serve| Serve {
                 incomplete: incomplete.clone().map(|it| it.id.clone()).collect(),
+                has_gate,
                 ..serve
             })
             .collect()

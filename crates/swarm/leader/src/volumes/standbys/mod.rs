@@ -11,6 +11,7 @@ mod in_step;
 mod left_behind;
 mod members;
 mod orders;
+mod output_commit;
 mod primary;
 mod room;
 mod size;
@@ -81,6 +82,8 @@ struct Notes {
     outlived: Vec<Member>,
     /// The failover during which each member has last reported.
     reported_in: BTreeMap<StandbyId, MoveId>,
+    /// The primary's last [`model::volume::standby::Served::wait_reason`] for each volume.
+    wait_reasons: BTreeMap<String, String>,
     /// The last failover.
     failover: Option<SeenFailover>,
     /// Whether a standby has taken too long to reserve its copy. The others have as many files, so they get a longer limit.
@@ -213,7 +216,8 @@ impl Coordinator {
 
     /// The status of all groups.
     pub(crate) fn status(&self, view: &Store, now: Duration) -> Vec<Status> {
-        let status = |Group { state, .. }: Group<'_>| {
+        let status = |group: Group<'_>| {
+            let state = group.state;
             let copy = |member: &Member| {
                 let report = self.report_of(member, now);
                 let (snapshot, error) =
@@ -234,7 +238,12 @@ impl Coordinator {
                 }
             };
             let notes = self.groups.get(&state.term);
+            let wait_reason = self.wait_reason(view, &group, now);
             Status {
+                has_gate: state.policy.each_write && wait_reason.is_none(),
+                wait_reason: wait_reason
+                    .filter(|_| state.policy.each_write)
+                    .unwrap_or_default(),
                 volumes: state.volumes.clone(),
                 copies: state.members.iter().map(copy).collect(),
                 shortage: notes.and_then(|it| it.shortage.clone()).unwrap_or_default(),

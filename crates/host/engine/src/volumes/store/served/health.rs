@@ -105,6 +105,16 @@ impl Engine {
         for (labels, waits) in &all {
             family.add(labels, waits.changes);
         }
+        let help = "Its changes and syncs for which the stack's gate has waited instead";
+        let mut family = page.counters("starling_volume_early_answers_total", help);
+        for (labels, waits) in &all {
+            family.add(labels, waits.early);
+        }
+        let help = "The time that packets have waited at the gate of its stack";
+        let mut family = page.counters("starling_volume_gate_wait_seconds_total", help);
+        for (labels, waits) in &all {
+            family.add(labels, waits.gate.as_secs_f64());
+        }
         let help =
             "The time that its writers have waited for this host's disk, and then for standbys";
         let mut family = page.counters("starling_volume_commit_wait_seconds_total", help);
