@@ -30,10 +30,13 @@ impl Store {
             return Some("not all nodes have been upgraded, or some are held at 0.7.0".into());
         }
         let mut has_sync = false;
-        for (number, service) in self.services_in(stack).enumerate() {
-            if number == MAX_SERVICES {
-                return Some(format!("the stack has more than {MAX_SERVICES} services"));
-            }
+        let mut services = Vec::from_iter(self.services_in(stack).take(MAX_SERVICES + 1));
+        if services.len() > MAX_SERVICES {
+            return Some(format!("the stack has more than {MAX_SERVICES} services"));
+        }
+        // A dry run has other IDs, and must give the same reason.
+        services.sort_by_key(|it| &it.spec.name);
+        for service in services {
             let policy = service
                 .spec
                 .labels
