@@ -12,6 +12,8 @@ use store::Store;
 pub(super) struct DryRun {
     plan: WritePlan,
     before: Slots,
+    /// The service that the write changes. Only its tasks count as unchanged.
+    service: Option<model::ServiceId>,
 }
 
 type Slots = BTreeMap<(ServiceId, SlotKey), TaskId>;
@@ -34,15 +36,27 @@ impl World {
     pub(super) fn plan(&mut self, write: Write) -> Result<(), String> {
         let view = self.checker.reference.clone();
         let before = slots(&view);
+        let service = match &write {
+            Write::UpdateService { id, .. } | Write::RollbackService { id, .. } => Some(id.clone()),
+            _ => None,
+        };
         let plan = plan(view, self.now, &Limits::default(), write).map_err(|e| e.to_string())?;
         self.trace(|| format!("planned: {plan:?}"));
-        self.dry_run = Some(DryRun { plan, before });
+        self.dry_run = Some(DryRun {
+            plan,
+            before,
+            service,
+        });
         Ok(())
     }
 
     /// Checks that everything happened as planned.
     pub(super) fn check_matches_dry_run(&self) -> Result<(), String> {
-        let DryRun { plan, before } = self.dry_run.as_ref().ok_or("nothing is planned")?;
+        let DryRun {
+            plan,
+            before,
+            service,
+        } = self.dry_run.as_ref().ok_or("nothing is planned")?;
         let view = &self.checker.reference;
         let after = slots(view);
         let is_placed = |id: &TaskId| view.task(id).is_some_and(|t| t.placed_on().is_some());
@@ -55,7 +69,9 @@ impl World {
                 unplaced.insert(key.1.clone());
             }
             match (was, is) {
-                (Some(was), Some(is)) if was == is => unchanged += u64::from(is_placed(is)),
+                (Some(was), Some(is)) if was == is => {
+                    unchanged += u64::from(is_placed(is) && service.iter().all(|it| *it == key.0))
+                }
                 (Some(was), Some(_)) => {
                     replaced.insert(was.clone());
                 }
