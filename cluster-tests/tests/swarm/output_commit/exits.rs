@@ -202,7 +202,8 @@ fn a_word_that_the_standby_lacks_leaves_by_no_exit() -> Result<()> {
             format!("starling exec {db} cat /data/word"),
             format!("starling exec -t {db} cat /data/word"),
             format!("starling exec {db} test -s /data/word && echo {WORD}"),
-            format!("starling commit {db} told && echo {WORD}"),
+            // A pause would make each `exec` that begins meanwhile fail.
+            format!("starling commit --pause=false {db} told && echo {WORD}"),
             format!("while sleep .2; do starling inspect {db} | grep {WORD}; done"),
             "starling run --rm -v shop_data:/data:ro starling-test:1 cat /data/word".to_owned(),
         ];
