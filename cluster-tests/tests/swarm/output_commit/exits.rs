@@ -62,6 +62,20 @@ services:
 volumes: {data: {}}
 "#;
 
+/// Opens two sockets as a 32-bit C library does. -1 is EPERM.
+#[cfg(target_arch = "x86_64")]
+const SOCKETCALL: &str = r#"
+#include <stdio.h>
+static int arguments[3] = {0, 2, 0};
+static int open_socket(int family) {
+    int result;
+    arguments[0] = family;
+    __asm__ volatile("int $0x80" : "=a"(result) : "a"(102), "b"(1), "c"(arguments) : "memory", "r8", "r9", "r10", "r11");
+    return result;
+}
+int main(void) { printf("inet %d, packet %d\n", open_socket(2) > 0, open_socket(17)); }
+"#;
+
 /// The routes about a running container that the test asks, or that show what these do.
 const ASKED: &str = "container.inspect container.logs container.top container.diff container.export container.stat \
     container.copy_out container.attach container.attach_ws container.forward exec.start exec.inspect container.wait";
@@ -182,6 +196,13 @@ fn a_word_that_the_standby_lacks_leaves_by_no_exit() -> Result<()> {
                 .or_else(|error| resume().and(Err(error)))
         })
     };
+
+    #[cfg(target_arch = "x86_64")]
+    story.step("a 32-bit program gets sockets, but no packet socket", || {
+        fs::write(primary.dir().join("socketcall.c"), SOCKETCALL)?;
+        let script = format!("cc -static -no-pie -o socketcall socketcall.c; starling cp socketcall {db}:/; starling exec {db} /socketcall");
+        super::has(&sh(primary, &script)?, "inet 1, packet -1")
+    })?;
 
     story.step("nothing leaves before the standby has the word, and all does afterwards", || {
         let mut capture = Capture::on(primary)?;

@@ -1,10 +1,11 @@
 //! The *gate* of output commit for packets. Each member has a process that reads its netfilter queue, and lets a packet
 //! continue once the stack's [marks](sandbox::gate) of that moment are confirmed. The supervisor starts it, so it needs no daemon.
 //!
-//! The queue costs time for each packet. So after many packets without a write, the process *lifts* the rule, and writers wait
-//! for the standbys. The first of them makes it restore the rule.
+//! The queue costs time for each packet. Where [that does not pay](traffic), the process *lifts* the rule, and writers wait
+//! for the standbys. One of them makes it restore the rule.
 
 mod line;
+mod traffic;
 
 use crate::kernel::{GateQueue, Namespace, Tcp};
 use crate::nft::QueueTable;
@@ -13,7 +14,7 @@ use isolation::lock;
 use line::{Line, Release};
 use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::{SigSet, Signal};
-use sandbox::gate::{Marks, network_of};
+use sandbox::gate::{Marks, answer_socketcalls, network_of};
 use sandbox::helper::{self, misused};
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -24,10 +25,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex};
 use std::time::{Duration, Instant};
+use traffic::Traffic;
 
-/// The packets and the time without a write after which the rule is lifted. Restoring it costs one writer a round trip, which
-/// is less than those packets have cost.
-const LIFT_AFTER: (usize, Duration) = (2000, Duration::from_secs(1));
 /// The longest wait for a notification. A process may be killed between a change and its notification.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
@@ -56,7 +55,8 @@ pub async fn open_queue(namespace: &Path) -> io::Result<OwnedFd> {
     Ok(bound.map_err(io::Error::other)??.0)
 }
 
-/// Runs a member's process, with the socket from [`open_queue`] as standard input. `args` are those after the subcommand.
+/// Runs a member's process, with the socket from [`open_queue`] as standard input, and that for
+/// [`answer_socketcalls`] as standard output. `args` are those after the subcommand.
 /// Returns the exit code.
 pub fn main(args: &[OsString]) -> i32 {
     let Err(error) = run(args);
@@ -81,12 +81,13 @@ fn run(args: &[OsString]) -> io::Result<Infallible> {
         queue: GateQueue(io::stdin().as_fd().try_clone_to_owned()?, QUEUE),
         table: GateTable::open().map_err(io::Error::other)?,
         line: Mutex::default(),
-        is_idle: AtomicBool::new(false),
+        lifts_for: Mutex::default(),
         has_work: Condvar::new(),
     };
     (gate.marks).identify(gate.member, network_of("thread-self")?);
     std::thread::scope(|scope| {
         scope.spawn(|| gate.release().map_err(|error| fail(&error)));
+        scope.spawn(|| answer_socketcalls(io::stdout().as_fd()).map_err(|error| fail(&error)));
         gate.read(&Tcp::here()?).map_err(|error| fail(&error))
     })
 }
@@ -98,8 +99,8 @@ struct Gate {
     table: GateTable,
     /// It is locked until its verdicts are sent, because one verdict may cover all earlier packets.
     line: Mutex<Line>,
-    /// Whether the rule is to be lifted.
-    is_idle: AtomicBool,
+    /// The least time for which the rule is to be lifted. It is set under the lock of `line`.
+    lifts_for: Mutex<Option<Duration>>,
     has_work: Condvar,
 }
 
@@ -109,23 +110,21 @@ impl Gate {
     }
 
     fn read(&self, tcp: &Tcp) -> io::Result<Infallible> {
-        let mut quiet = (self.marks.activity(), 0, Instant::now());
+        let mut traffic = Traffic::new(self.marks.early_answers(), Instant::now());
         loop {
             let (packets, now) = (self.queue.next()?, Instant::now());
             let mut line = lock(&self.line);
             let unsent = |it: &crate::kernel::Segment| tcp.unsent(it.connection, it.mark);
             self.send(&line.add(&packets, &self.marks, unsent, now))?;
-            let activity = self.marks.activity();
-            quiet.1 += packets.len();
-            let is_idle = quiet.1 >= LIFT_AFTER.0 && now - quiet.2 >= LIFT_AFTER.1;
-            if activity != quiet.0 || is_idle {
-                self.is_idle.store(activity == quiet.0, Relaxed);
-                quiet = (activity, 0, now);
+            let counts = (packets.len(), line.take_delays());
+            let lifts_for = traffic.add(counts, self.marks.early_answers(), now);
+            if lifts_for.is_some() {
+                *lock(&self.lifts_for) = lifts_for;
             }
             if !line.is_empty() {
                 self.marks.urges().notify();
             }
-            if is_idle || !line.is_empty() {
+            if lifts_for.is_some() || !line.is_empty() {
                 self.has_work.notify_one();
             }
         }
@@ -133,33 +132,44 @@ impl Gate {
 
     fn release(&self) -> io::Result<Infallible> {
         loop {
-            let is_due = |it: &mut Line| !it.is_empty() || self.is_idle.load(Relaxed);
-            let line = self.has_work.wait_while(lock(&self.line), |it| !is_due(it));
-            let (mut line, now) = (line.expect("a panic aborts"), Instant::now());
-            let seen = self.marks.confirmations().count();
-            let is_idle = self.is_idle.swap(false, Relaxed);
-            self.send(&line.advance(&self.marks, now))?;
-            let is_empty = line.is_empty();
-            drop(line);
-            if !is_empty {
-                self.marks.confirmations().wait(seen, LOOK_AGAIN);
-                self.marks.note_wait(now.elapsed());
-            } else if is_idle {
-                self.lift()?;
+            let is_due = |it: &mut Line| !it.is_empty() || lock(&self.lifts_for).is_some();
+            drop(self.has_work.wait_while(lock(&self.line), |it| !is_due(it)));
+            self.advance()?;
+            let lifts_for = *lock(&self.lifts_for);
+            if let Some(time) = lifts_for {
+                self.lift(Instant::now() + time)?;
+                *lock(&self.lifts_for) = None;
             }
         }
     }
 
-    /// Lets the packets bypass the queue until a writer would gain from the gate.
-    fn lift(&self) -> io::Result<()> {
+    /// Releases the packets that have waited long enough. If others remain, it waits for a confirmation and returns true.
+    fn advance(&self) -> io::Result<bool> {
+        let (mut line, now) = (lock(&self.line), Instant::now());
+        let seen = self.marks.confirmations().count();
+        self.send(&line.advance(&self.marks, now))?;
+        let has_more = !line.is_empty();
+        drop(line);
+        if has_more {
+            self.marks.confirmations().wait(seen, LOOK_AGAIN);
+            self.marks.note_wait(now.elapsed());
+        }
+        Ok(has_more)
+    }
+
+    /// Lets the packets bypass the queue until that time, and then until a writer would gain from the gate.
+    fn lift(&self, until: Instant) -> io::Result<()> {
         let (marks, seen) = (&self.marks, self.marks.demands().count());
         marks.set_lifted(self.member, true);
-        if marks.ticket().is_empty() && !marks.has_ended() {
+        if marks.confirm_until(Instant::now() + LOOK_AGAIN) && !marks.has_ended() {
             self.table.set_lifted(true).map_err(io::Error::other)?;
-            while marks.demands().count() == seen {
-                marks.demands().wait(seen, LOOK_AGAIN);
-                // A packet may have entered the queue just before the rule was lifted.
-                self.send(&lock(&self.line).advance(marks, Instant::now()))?;
+            while Instant::now() < until || marks.demands().count() == seen {
+                // Packets may have entered the queue just before the rule was lifted.
+                match (self.advance()?, Instant::now() < until) {
+                    (true, _) => {}
+                    (false, true) => drop(self.has_work.wait_timeout(lock(&self.line), LOOK_AGAIN)),
+                    (false, false) => marks.demands().wait(seen, LOOK_AGAIN),
+                }
             }
             self.table.set_lifted(false).map_err(io::Error::other)?;
         }

@@ -15,6 +15,7 @@
 //! of them always sees the other. These processes may be of different versions, so the layout only grows at its end.
 
 mod page;
+mod sockets;
 #[cfg(test)]
 mod tests;
 
@@ -26,6 +27,8 @@ use std::time::{Duration, Instant};
 
 pub use page::{MAX_MEMBERS, MAX_VOLUMES, Signal};
 use page::{Mapping, Slot};
+pub use sockets::answer_socketcalls;
+pub(crate) use sockets::refuse_packet_sockets;
 
 /// The subcommand of the process that passes a member's packets on.
 pub const COMMAND: &str = "gate";
@@ -269,9 +272,9 @@ impl Marks {
         (self.members()).any(|it| it.is_lifted.load(SeqCst) != 0 && it.namespace.load(SeqCst) != 0)
     }
 
-    /// Changes with each mark that is raised.
-    pub fn activity(&self) -> u64 {
-        self.slots().fold(0, |sum, it| sum.wrapping_add(it.mark()))
+    /// How many waits the gate has spared the stack's writers.
+    pub fn early_answers(&self) -> u64 {
+        self.0.early_answers.load(SeqCst)
     }
 
     /// Adds to the time during which packets of a member have waited.
@@ -313,6 +316,7 @@ impl VolumeMark<'_> {
         }
         self.raise(number);
         self.slot.answered.fetch_max(number, SeqCst);
+        marks.0.early_answers.fetch_add(1, SeqCst);
         may()
     }
 

@@ -39,11 +39,17 @@ struct Old {
 pub(super) struct Line {
     waiting: VecDeque<Waiting>,
     old: BTreeMap<(Connection, u32), Old>,
+    delays: u64,
 }
 
 impl Line {
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
+    }
+
+    /// The answers that had to wait since the last call. Consecutive packets of a connection count as one.
+    pub(super) fn take_delays(&mut self) -> u64 {
+        std::mem::take(&mut self.delays)
     }
 
     /// Whether a packet tells nothing new: it only acknowledges, or has old bytes.
@@ -94,6 +100,9 @@ impl Line {
                 release.single.push(packet.id);
                 continue;
             }
+            let connection = |it: &Packet| it.segment.map(|it| it.connection);
+            let last = self.waiting.back().map(|it| connection(&it.packet));
+            self.delays += u64::from(last != Some(connection(packet)));
             let large = packet.segment.filter(|it| it.length >= LARGE);
             self.waiting.push_back(Waiting {
                 packet: *packet,
@@ -202,6 +211,7 @@ mod tests {
         volume.confirm(1);
         let release = line.advance(&marks, now);
         assert_eq!((release.through, release.single), (Some(1), vec![2]));
+        assert_eq!(line.take_delays(), 1);
         let mut passes =
             |packet, now| !line.add(&[packet], &marks, |_| None, now).single.is_empty();
         assert!(passes(data(3, 3000, 1000), now));

@@ -104,7 +104,7 @@ pub(super) fn control() -> Result<(), SetupError> {
 }
 
 /// Sends a descriptor through a Unix socket.
-pub(super) fn send(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> rustix::io::Result<()> {
+pub(crate) fn send(socket: BorrowedFd<'_>, fd: BorrowedFd<'_>) -> rustix::io::Result<()> {
     let mut space = [std::mem::MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut control = SendAncillaryBuffer::new(&mut space);
     let fds = [fd];

@@ -66,6 +66,8 @@ pub(crate) struct ContainerPlan {
     pub(crate) filter: FilterChoice,
     /// The container's root directory, known once its command has been executed.
     pub(crate) root: Option<RootId>,
+    /// For a member of a gate, the socket to its gate process.
+    pub(crate) gate: Option<std::os::fd::OwnedFd>,
 }
 
 /// Identifies a container's root directory by device and inode.

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
 use rustix::fs::{FileType, OFlags, Uid};
 
@@ -14,6 +14,7 @@ use super::init::Init;
 use super::user::{self, User};
 use super::userns::Users;
 use super::{ContainerPlan, FilterChoice, Host, RootId, limits, program};
+use crate::gate::refuse_packet_sockets;
 use crate::seccomp;
 use crate::spec::ContainerSpec;
 use crate::sys::{self, Cloned, check};
@@ -30,6 +31,8 @@ pub(crate) const REPORT_PID: u8 = b'P';
 const REPORT_FD: i32 = 3;
 /// The number of the extra descriptor in the child.
 const EXTRA_FD: i32 = 4;
+/// The number of the socket to the gate process in the child.
+const GATE_FD: i32 = 5;
 /// The signals that the supervisor ignores. All others have their default action there.
 pub(crate) const IGNORED_SIGNALS: [libc::c_int; 4] =
     [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT, libc::SIGPIPE];
@@ -41,12 +44,14 @@ pub(crate) struct ChildStreams {
     pub(crate) stderr: OwnedFd,
     pub(crate) report: OwnedFd,
     pub(crate) extra: Option<OwnedFd>,
+    pub(crate) gate: Option<OwnedFd>,
 }
 
 /// The child's descriptors other than the standard streams. They are closed at exec.
 pub(super) struct ChildFds {
     report: File,
     pub(super) extra: Option<OwnedFd>,
+    gate: Option<OwnedFd>,
 }
 
 /// The command to execute, with its user and working directory.
@@ -114,35 +119,35 @@ fn take_streams(streams: &ChildStreams) -> io::Result<ChildFds> {
         Some(&streams.stderr),
         Some(&streams.report),
         streams.extra.as_ref(),
+        streams.gate.as_ref(),
     ];
     // First copy the descriptors above all targets, so that none is overwritten before it is copied.
-    let mut copies = [0; 5];
-    for (copy, source) in copies.iter_mut().zip(sources.into_iter().flatten()) {
+    let mut copies = [None; 6];
+    for (copy, source) in copies.iter_mut().zip(sources) {
         // SAFETY: fcntl with these arguments takes no pointers.
-        let fd = check(unsafe { libc::fcntl(source.as_raw_fd(), libc::F_DUPFD, 10) })?;
-        *copy = fd as i32;
+        let duplicate = |it: &OwnedFd| unsafe { libc::fcntl(it.as_raw_fd(), libc::F_DUPFD, 10) };
+        *copy = source.map(|it| check(duplicate(it))).transpose()?;
     }
-    let last = match streams.extra {
-        Some(_) => EXTRA_FD,
-        None => REPORT_FD,
-    };
-    for (target, copy) in (0..=last).zip(copies) {
+    for (target, copy) in (0..).zip(copies) {
         let flags = if target >= REPORT_FD {
             libc::O_CLOEXEC
         } else {
             0
         };
-        // SAFETY: dup3 takes no pointers; nothing in this process uses the targets afterwards.
-        check(unsafe { libc::dup3(copy, target, flags) })?;
+        match copy {
+            // SAFETY: dup3 takes no pointers; nothing in this process uses the targets afterwards.
+            Some(copy) => drop(check(unsafe { libc::dup3(copy as i32, target, flags) })?),
+            // SAFETY: as above. It may be closed already.
+            None => drop(unsafe { libc::close(target) }),
+        }
     }
-    sys::close_from(last + 1)?;
+    sys::close_from(GATE_FD + 1)?;
+    // SAFETY: dup3 has just created each descriptor that this gets, and nothing else owns it.
+    let own = |number| unsafe { OwnedFd::from_raw_fd(number) };
     Ok(ChildFds {
-        // SAFETY: dup3 has just created this descriptor, and nothing else owns it.
-        report: unsafe { File::from_raw_fd(REPORT_FD) },
-        extra: streams.extra.as_ref().map(|_| {
-            // SAFETY: as above.
-            unsafe { OwnedFd::from_raw_fd(EXTRA_FD) }
-        }),
+        report: own(REPORT_FD).into(),
+        extra: streams.extra.as_ref().map(|_| own(EXTRA_FD)),
+        gate: streams.gate.as_ref().map(|_| own(GATE_FD)),
     })
 }
 
@@ -222,6 +227,9 @@ pub(super) fn exec_command(
     }
     own_streams(program.users.uid(user.uid));
     program.users.enter(&user)?;
+    if let Some(gate) = child_fds.gate.take() {
+        refuse_packet_sockets(gate.as_fd()).context(|| "cannot refuse packet sockets")?;
+    }
     drop_privileges(host, plan, &user, program.capabilities)?;
     let path = program::find(&program.args[0], &env)?;
     let RootId(device, inode) = RootId::own()?;
@@ -346,9 +354,6 @@ fn drop_privileges(
         FilterChoice::Custom(filter) => seccomp::install(filter),
     };
     filtered.context(|| "cannot install the seccomp filter")?;
-    if plan.spec.gate.is_some() {
-        seccomp::install(&seccomp::gate_filter()).context(|| "cannot refuse packet sockets")?;
-    }
     capabilities::limit_bounding_set(kept).context(|| "cannot limit the capabilities")?;
     user::apply(user).context(|| format!("cannot become user {}:{}", user.uid, user.gid))?;
     capabilities::apply(kept).context(|| "cannot set the capabilities")

@@ -76,6 +76,7 @@ pub(super) struct Page {
     pub(super) demands: Signal,
     /// In microseconds.
     pub(super) waited: AtomicU64,
+    pub(super) early_answers: AtomicU64,
     pub(super) volumes: [Slot; MAX_VOLUMES],
     pub(super) members: [Member; MAX_MEMBERS],
 }

@@ -42,24 +42,36 @@ pub(super) fn compile(capabilities: CapabilitySet) -> Vec<sock_filter> {
     rules::compile(&rules).expect("the profile is known and fits")
 }
 
-/// A further filter for a container behind a gate. It refuses the sockets whose packets bypass netfilter.
+/// The families whose packets bypass netfilter.
+const PACKET_FAMILIES: [u32; 2] = [libc::AF_PACKET as u32, libc::AF_XDP as u32];
+/// The old way to get a packet socket, as a type of `AF_INET`.
+const SOCK_PACKET: u32 = 10;
+const TYPE_MASK: u32 = 0xf;
+
+/// Whether [`without_packet_sockets`] refuses these arguments of `socket`.
+pub(crate) fn is_packet_socket(family: u32, kind: u32) -> bool {
+    PACKET_FAMILIES.contains(&family)
+        || (family == libc::AF_INET as u32 && kind & TYPE_MASK == SOCK_PACKET)
+}
+
+/// A further filter for a container behind a gate. It leaves the sockets of `socketcall` to its listener.
 pub(super) fn without_packet_sockets() -> Vec<sock_filter> {
-    /// The old way to get a packet socket, as a type of `AF_INET`.
-    const SOCK_PACKET: u64 = 10;
-    const TYPE_MASK: u64 = 0xf;
+    const SYS_SOCKET: u32 = 1;
     let every = Abis {
         compat: true,
         x32: true,
     };
     let mut rules = Rules::new(ALLOW, every);
+    let asks = first_is(SYS_SOCKET, libc::SECCOMP_RET_USER_NOTIF);
+    rules.add("socketcall", &[asks]);
     let mut by_type = first_is(libc::AF_INET as u32, EPERM);
     by_type.conditions.push(Condition {
         argument: 1,
-        comparison: Comparison::Masked(TYPE_MASK),
-        value: SOCK_PACKET,
+        comparison: Comparison::Masked(TYPE_MASK.into()),
+        value: SOCK_PACKET.into(),
     });
-    let [packet, xdp] = [libc::AF_PACKET, libc::AF_XDP].map(|it| first_is(it as u32, EPERM));
-    rules.add("socket", &[packet, xdp, by_type]);
+    rules.add("socket", &PACKET_FAMILIES.map(|it| first_is(it, EPERM)));
+    rules.add("socket", &[by_type]);
     rules::compile(&rules).expect("the profile is known and fits")
 }
 
@@ -188,6 +200,8 @@ mod tests {
             ([libc::AF_UNIX, libc::SOCK_STREAM], ALLOW),
         ] {
             assert_eq!(call(libc::SYS_socket, arguments), action, "{arguments:?}");
+            let [family, kind] = arguments.map(i32::cast_unsigned);
+            assert_eq!(is_packet_socket(family, kind), action == EPERM);
         }
         assert_eq!(call(libc::SYS_fchmodat2, [0; 2]), ALLOW);
     }

@@ -15,6 +15,7 @@ mod syscall_tables;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
+use std::os::fd::{FromRawFd, OwnedFd};
 use std::rc::Rc;
 
 use libc::sock_filter;
@@ -23,6 +24,7 @@ use crate::container::capabilities::CapabilitySet;
 
 pub(crate) use custom::compile as compile_profile;
 pub use custom::profile_text;
+pub(crate) use default::is_packet_socket;
 
 /// `SECCOMP_FILTER_FLAG_SPEC_ALLOW`: the filter alone does not enable speculative store bypass mitigation. This is
 /// runc's default.
@@ -65,30 +67,29 @@ pub(crate) fn gate_filter() -> Filter {
 
 /// Installs a filter for this thread and all its children. Needs CAP_SYS_ADMIN or no_new_privs.
 pub(crate) fn install(filter: &Filter) -> io::Result<()> {
-    let program = &filter.program;
-    let wanted = filter.flags;
+    match set(&filter.program, filter.flags) {
+        // A profile may name flags that the kernel lacks.
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => set(&filter.program, 0),
+        result => result,
+    }
+    .map(drop)
+}
+
+/// As [`install`], and returns the descriptor that gets the filter's notifications.
+pub(crate) fn install_with_listener(filter: &Filter) -> io::Result<OwnedFd> {
+    let flags = filter.flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER;
+    let listener = set(&filter.program, flags)?;
+    // SAFETY: with that flag, the result is a new descriptor.
+    Ok(unsafe { OwnedFd::from_raw_fd(listener) })
+}
+
+fn set(program: &[sock_filter], flags: libc::c_ulong) -> io::Result<i32> {
     let filter = libc::sock_fprog {
         len: u16::try_from(program.len()).map_err(io::Error::other)?,
         filter: program.as_ptr().cast_mut(),
     };
-    // Kernels before 4.17 do not support the flags.
-    for flags in [wanted, 0] {
-        // SAFETY: `filter` points at a program that outlives the call; the kernel only reads it.
-        let result = unsafe {
-            libc::syscall(
-                libc::SYS_seccomp,
-                libc::SECCOMP_SET_MODE_FILTER,
-                flags,
-                &raw const filter,
-            )
-        };
-        if result == 0 {
-            return Ok(());
-        }
-        let error = io::Error::last_os_error();
-        if flags == 0 || error.raw_os_error() != Some(libc::EINVAL) {
-            return Err(error);
-        }
-    }
-    unreachable!("the second pass returns")
+    let operation = libc::SECCOMP_SET_MODE_FILTER;
+    // SAFETY: `filter` points at a program that outlives the call; the kernel only reads it.
+    let result = unsafe { libc::syscall(libc::SYS_seccomp, operation, flags, &raw const filter) };
+    crate::sys::check(result).map(|it| it as i32)
 }

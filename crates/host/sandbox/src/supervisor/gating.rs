@@ -7,10 +7,12 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use super::keeping::copy;
+use super::launch::sockets;
 use super::server::Server;
+use crate::container::ContainerPlan;
 use crate::gate::{COMMAND, MAX_MEMBERS, Marks, Ticket, poll_pause};
 use crate::helper::{self, Helper};
-use crate::spec::{ContainerSpec, Network};
+use crate::spec::Network;
 use crate::state::Exit;
 
 /// How long a member's packets still pass after its exit is reported. The kernel may not have sent all of its last answer.
@@ -79,8 +81,9 @@ impl Server {
     pub(super) fn join_gate(
         &self,
         connection: u64,
-        spec: &ContainerSpec,
+        plan: &mut ContainerPlan,
     ) -> io::Result<Option<Member>> {
+        let spec = &plan.spec;
         let Some(gate) = &spec.gate else {
             return Ok(None);
         };
@@ -100,7 +103,10 @@ impl Server {
         let mut command = helper::command(COMMAND);
         command.args([&gate.marks, namespace]).stdin(queue);
         command.arg(member.index.to_string());
+        let (receiver, sender) = sockets()?;
+        command.stdout(receiver);
         member.process = Some(Helper::start(command)?);
+        plan.gate = Some(sender);
         Ok(Some(member))
     }
 

@@ -92,6 +92,7 @@ impl Launcher {
             capabilities,
             filter,
             root: None,
+            gate: None,
         })
     }
 
@@ -113,7 +114,7 @@ impl Launcher {
 
     fn clone(&self, plan: &ContainerPlan, directory: Option<&OwnedFd>) -> io::Result<Launched> {
         let (report, child_report) = pipe()?;
-        let (ends, mut streams) = streams(plan.spec.tty, plan.spec.open_stdin, child_report)?;
+        let (ends, mut streams) = streams(plan, plan.spec.tty, plan.spec.open_stdin, child_report)?;
         let network = match (&plan.spec.network, &ends.console) {
             (Network::Host | Network::Joined(_), _) => None,
             (Network::Loopback, Some(console)) => Some(console.try_clone()?),
@@ -157,7 +158,7 @@ impl Launcher {
         };
         let first = Pid::from_raw(first).ok_or(io::ErrorKind::NotFound)?;
         let first = rustix::process::pidfd_open(first, PidfdFlags::empty())?;
-        let (mut ends, mut streams) = streams(exec.tty, exec.open_stdin, child_report)?;
+        let (mut ends, mut streams) = streams(plan, exec.tty, exec.open_stdin, child_report)?;
         if let Some(console) = streams.extra.replace(first) {
             streams.stdin = console;
         }
@@ -177,7 +178,13 @@ impl Launcher {
 }
 
 /// Creates both ends of a process's streams.
-fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(StreamEnds, ChildStreams)> {
+fn streams(
+    plan: &ContainerPlan,
+    tty: bool,
+    open_stdin: bool,
+    report: OwnedFd,
+) -> io::Result<(StreamEnds, ChildStreams)> {
+    let gate = plan.gate.as_ref().map(OwnedFd::try_clone).transpose()?;
     // A pipe at EOF stands in for the container's /dev/null. A holder of the host's could change its mode and owner.
     let null = || rustix::pipe::pipe_with(PipeFlags::CLOEXEC).map(|(reader, _)| reader);
     if tty {
@@ -193,6 +200,7 @@ fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(StreamEn
             stderr: null()?,
             report,
             extra: Some(theirs),
+            gate,
         };
         return Ok((ends, streams));
     }
@@ -217,6 +225,7 @@ fn streams(tty: bool, open_stdin: bool, report: OwnedFd) -> io::Result<(StreamEn
         stderr: child_stderr,
         report,
         extra: None,
+        gate,
     };
     Ok((ends, streams))
 }
@@ -241,7 +250,7 @@ fn check_absolute(path: &Path) -> Result<(), String> {
 }
 
 /// Returns a non-blocking socket and its blocking peer.
-fn sockets() -> io::Result<(OwnedFd, OwnedFd)> {
+pub(super) fn sockets() -> io::Result<(OwnedFd, OwnedFd)> {
     let (kind, flags) = (SocketType::SEQPACKET, SocketFlags::CLOEXEC);
     let (ours, theirs) = rustix::net::socketpair(AddressFamily::UNIX, kind, flags, None)?;
     rustix::io::ioctl_fionbio(&ours, true)?;

@@ -68,8 +68,9 @@ impl Server {
                 spec.log.path().display()
             ))
         })?;
-        let member = (self.join_gate(requester.connection, spec))
+        let member = (self.join_gate(requester.connection, &mut plan))
             .map_err(|error| failed(format!("cannot put it behind its stack's gate: {error}")))?;
+        let spec = &plan.spec;
         let mut state = ContainerState {
             id: spec.id.clone(),
             run: spec.run,
