@@ -1,4 +1,7 @@
 //! Turns the kernel's requests into changes, and sends each answer when the outbox allows it.
+//!
+//! One thread reads the requests. Several would take turns, each with cold caches. So work that may wait without the lock on
+//! the files goes to a pool, where it keeps no other request waiting.
 
 mod requests;
 
@@ -9,7 +12,7 @@ use crate::volume::{Editor, Volume, has_bit};
 use crate::wire::{Change, Id, NewFile};
 use fuser::{
     FileAttr, Generation, INodeNo, ReplyAttr, ReplyEmpty, ReplyEntry, ReplyWrite, Request, Session,
-    SessionACL,
+    SessionACL, WriteFlags,
 };
 use nix::unistd::setfsuid;
 use rustix::fs::Mode;
@@ -18,20 +21,20 @@ use rustix::thread::CapabilitySet;
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicU32;
 use std::time::{Duration, Instant};
 
 /// How long the kernel caches names and attributes. The cache cannot become stale, because every change passes the kernel.
 const CACHED: Duration = Duration::from_secs(24 * 3600);
-/// The threads that read requests. Only reads from the disk gain from more.
-const THREADS: usize = 6;
-/// How many of those threads may run a sync at once. Further syncs go to the pool, which costs a switch of threads.
-const DIRECT_SYNCS: usize = 2;
+/// The size from which closing a deleted file takes long.
+const LARGE: u64 = 1 << 20;
 
 pub(crate) struct FileSystem {
     volume: Arc<Volume>,
-    pool: Pool,
-    syncs: AtomicUsize,
+    syncs: Pool,
+    reads: Pool,
+    /// The writes that wait for a standby which is far behind.
+    throttled: Pool,
     /// The thread that has last removed a file's capabilities. That thread's next `setattr` request clears this.
     capability_remover: AtomicU32,
 }
@@ -126,34 +129,88 @@ fn as_user<T>(user: u32, work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Who has made a request.
+#[derive(Clone, Copy)]
+struct Caller {
+    user: u32,
+    thread: u32,
+}
+
+impl From<&Request> for Caller {
+    fn from(request: &Request) -> Caller {
+        Caller {
+            user: request.uid().unwrap_or(0),
+            thread: request.pid(),
+        }
+    }
+}
+
+/// Runs `work` under the lock on the files, and answers once the standbys allow it. Even a killed writer gets the true result,
+/// because the kernel caches it.
+fn edit<T: Send + 'static>(
+    volume: &Volume,
+    caller: Caller,
+    reply: impl Reply<T>,
+    work: impl FnOnce(&mut Editor<'_>) -> Result<T>,
+) {
+    let mut editor = volume.edit();
+    let result = as_user(caller.user, || work(&mut editor));
+    let awaited = editor.finish();
+    volume.after(awaited, Kind::Change, caller.thread, move |_| {
+        reply.send(result)
+    });
+}
+
+fn write(
+    volume: &Volume,
+    (caller, flags): (Caller, WriteFlags),
+    reply: ReplyWrite,
+    (id, offset): (Id, u64),
+    data: &[u8],
+) {
+    let write = |editor: &mut Editor<'_>| {
+        if flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) {
+            drop_set_ids(editor, id)?;
+        }
+        editor.write(id, offset, data)
+    };
+    if !flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
+        return edit(volume, caller, reply, write);
+    }
+    // This write has mapped pages, and does not wait for the standbys: a process could not exit until the write is answered,
+    // and `msync` is followed by a sync, which does wait.
+    let mut editor = volume.edit();
+    // The kernel does not say who has written the pages, so they are written as the file's owner.
+    let stat = (editor.files.tree.open(id)).and_then(|it| rustix::fs::fstat(&it.file));
+    let written = stat.and_then(|it| as_user(it.st_uid, || write(&mut editor)));
+    drop(editor);
+    reply.send(written);
+}
+
 impl FileSystem {
     pub(crate) fn session(volume: Arc<Volume>, device: File) -> io::Result<Session<FileSystem>> {
-        let mut config = fuser::Config::default();
-        config.n_threads = Some(THREADS);
         let own = FileSystem {
             volume,
-            pool: Pool::default(),
-            syncs: AtomicUsize::new(0),
+            syncs: Pool::default(),
+            reads: Pool::default(),
+            throttled: Pool::default(),
             capability_remover: AtomicU32::new(0),
         };
-        Session::from_fd(own, device.into(), SessionACL::All, config)
+        Session::from_fd(
+            own,
+            device.into(),
+            SessionACL::All,
+            fuser::Config::default(),
+        )
     }
 
-    /// Runs `work` under the lock on the files, and answers once the standbys allow it. Even a killed writer gets the true
-    /// result, because the kernel caches it.
     fn edit<T: Send + 'static>(
         &self,
         request: &Request,
         reply: impl Reply<T>,
         work: impl FnOnce(&mut Editor<'_>) -> Result<T>,
     ) {
-        let mut editor = self.volume.edit();
-        let result = as_user(request.uid().unwrap_or(0), || work(&mut editor));
-        let awaited = editor.finish();
-        self.volume
-            .after(awaited, Kind::Change, request.pid(), move |_| {
-                reply.send(result)
-            });
+        edit(&self.volume, request.into(), reply, work);
     }
 
     fn make(&self, request: &Request, reply: ReplyEntry, mut new: NewFile<'_>, umask: u32) {
@@ -181,7 +238,7 @@ impl FileSystem {
         };
         let (volume, thread) = (Arc::clone(&self.volume), request.pid());
         let began = Instant::now();
-        let job = move || match handle.sync(only_data) {
+        self.syncs.run(move || match handle.sync(only_data) {
             Ok(()) => {
                 volume.note_sync(began.elapsed());
                 volume.after(number, Kind::Sync, thread, |is_confirmed| {
@@ -189,11 +246,18 @@ impl FileSystem {
                 });
             }
             failed => reply.send(failed),
+        });
+    }
+
+    /// Answers at once from the page cache, or else when the disk has.
+    fn read_file(&self, reply: fuser::ReplyData, id: Id, offset: u64, length: usize) {
+        let handle = match self.volume.open(id) {
+            Ok(handle) => handle,
+            Err(error) => return reply.send(Err(error)),
         };
-        match self.syncs.fetch_add(1, Relaxed) < DIRECT_SYNCS {
-            true => job(),
-            false => self.pool.run(job),
+        match handle.read_cached(offset, length) {
+            Some(data) => reply.send(Ok(data)),
+            None => (self.reads).run(move || reply.send(handle.read(offset, length))),
         }
-        self.syncs.fetch_sub(1, Relaxed);
     }
 }

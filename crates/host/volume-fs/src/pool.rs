@@ -1,11 +1,12 @@
-//! A pool of threads for syncs, so that the long sync of a checkpoint does not delay a commit. An idle pool has no threads.
+//! A pool of threads for work that waits, so that the long sync of a checkpoint does not delay a commit. An idle pool has no
+//! threads.
 
 use isolation::lock;
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-/// The syncs that run at a time, and those that may wait. A file system merges concurrent ones.
+/// The jobs that run at a time, and those that may wait. A file system merges concurrent syncs.
 const THREADS: usize = 16;
 const QUEUE: usize = 1024;
 /// How long a thread waits for another job.

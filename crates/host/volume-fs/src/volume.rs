@@ -299,6 +299,11 @@ impl Volume {
         result
     }
 
+    /// Whether a standby is far behind.
+    pub(crate) fn is_congested(&self) -> bool {
+        lock(&self.streams).outbox.is_congested(self.now())
+    }
+
     /// Blocks briefly while a standby is far behind.
     pub(crate) fn throttle(&self) {
         drop(

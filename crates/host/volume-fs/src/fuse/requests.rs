@@ -2,8 +2,7 @@
 //! itself, creates them with `mknod`, and copies them by reading and writing. It also reports no holes. That is correct,
 //! because a hole on disk may have a mapped page that the server has not got yet.
 
-use super::{FileSystem, Reply, as_user, attributes, drop_set_ids, entry, keeps_set_ids};
-use crate::volume::Editor;
+use super::{FileSystem, LARGE, Reply, attributes, drop_set_ids, entry, keeps_set_ids, write};
 use crate::wire::{CHUNK, Change, Name, NewFile, ROOT, Time};
 use fuser::{
     BsdFileFlags, FileAttr, FileHandle, INodeNo, InitFlags, KernelConfig, LockOwner, OpenFlags,
@@ -18,6 +17,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -94,8 +94,10 @@ impl fuser::Filesystem for FileSystem {
     }
 
     fn forget(&self, _: &Request, file: INodeNo, lookups: u64) {
-        // Closing a large deleted file takes long, so the handle is dropped only after the lock is released.
-        let _closed = self.volume.edit().files.tree.forget(file.0, lookups);
+        let deleted = self.volume.edit().files.tree.forget(file.0, lookups);
+        if let Some(large) = deleted.filter(|it| it.size().is_ok_and(|size| size >= LARGE)) {
+            self.reads.run(move || drop(large));
+        }
     }
 
     fn getattr(&self, request: &Request, file: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
@@ -180,31 +182,22 @@ impl fuser::Filesystem for FileSystem {
     }
 
     fn read(&self, _: &Request, file: INodeNo, _: FileHandle, offset: u64, size: u32, _: OpenFlags, _: Option<LockOwner>, reply: ReplyData) {
-        reply.send(self.volume.open(file.0).and_then(|it| it.read(offset, size as usize)));
+        self.read_file(reply, file.0, offset, size as usize);
     }
 
     fn write(
         &self, request: &Request, file: INodeNo, _: FileHandle, offset: u64, data: &[u8],
         flags: WriteFlags, _: OpenFlags, _: Option<LockOwner>, reply: ReplyWrite,
     ) {
-        self.volume.throttle();
-        let write = |editor: &mut Editor<'_>| {
-            if flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) {
-                drop_set_ids(editor, file.0)?;
-            }
-            editor.write(file.0, offset, data)
-        };
-        // This write has mapped pages, and does not wait for the standbys: a process could not exit until the write is
-        // answered, and `msync` is followed by a sync, which does wait.
-        if flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
-            let mut editor = self.volume.edit();
-            // The kernel does not say who has written the pages, so they are written as the file's owner.
-            let stat = editor.files.tree.open(file.0).and_then(|it| rustix::fs::fstat(&it.file));
-            let written = stat.and_then(|it| as_user(it.st_uid, || write(&mut editor)));
-            drop(editor);
-            return reply.send(written);
+        let (who, at) = ((request.into(), flags), (file.0, offset));
+        if !self.volume.is_congested() {
+            return write(&self.volume, who, reply, at, data);
         }
-        self.edit(request, reply, write);
+        let (volume, data) = (Arc::clone(&self.volume), data.to_vec());
+        self.throttled.run(move || {
+            volume.throttle();
+            write(&volume, who, reply, at, &data);
+        });
     }
 
     fn fallocate(&self, request: &Request, file: INodeNo, _: FileHandle, offset: u64, length: u64, mode: i32, reply: ReplyEmpty) {
@@ -230,11 +223,14 @@ impl fuser::Filesystem for FileSystem {
     }
 
     fn readdir(&self, _: &Request, file: INodeNo, _: FileHandle, offset: u64, mut reply: ReplyDirectory) {
-        let listed = self.volume.open(file.0).and_then(|directory| directory.list(offset, |entry| {
-            let id = INodeNo(self.volume.edit().files.tree.id_of_inode(entry.ino()));
-            Ok(!reply.add(id, entry.next_entry_cookie(), kind(entry.file_type()), OsStr::from_bytes(entry.file_name().to_bytes())))
-        }));
-        reply.send(listed);
+        let volume = Arc::clone(&self.volume);
+        self.reads.run(move || {
+            let listed = volume.open(file.0).and_then(|directory| directory.list(offset, |entry| {
+                let id = INodeNo(volume.edit().files.tree.id_of_inode(entry.ino()));
+                Ok(!reply.add(id, entry.next_entry_cookie(), kind(entry.file_type()), OsStr::from_bytes(entry.file_name().to_bytes())))
+            }));
+            reply.send(listed);
+        });
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {

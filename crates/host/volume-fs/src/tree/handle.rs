@@ -1,8 +1,9 @@
 //! An open file of any type.
 
 use rustix::fs::{self, FileType, Mode, OFlags, RawDir, RawDirEntry, ResolveFlags, SeekFrom};
-use rustix::io::{Errno, Result};
+use rustix::io::{Errno, ReadWriteFlags, Result, preadv2};
 use std::fs::File;
+use std::io::IoSliceMut;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
@@ -92,6 +93,20 @@ impl Handle {
         }
         data.truncate(length);
         Ok(data)
+    }
+
+    /// As [`Handle::read`], unless that would wait for the disk, or fail.
+    pub(crate) fn read_cached(&self, offset: u64, length: usize) -> Option<Vec<u8>> {
+        let (mut data, mut filled) = (vec![0; length], 0);
+        while filled < length {
+            let (rest, at) = (IoSliceMut::new(&mut data[filled..]), offset + filled as u64);
+            match preadv2(&self.file, &mut [rest], at, ReadWriteFlags::NOWAIT).ok()? {
+                0 => break,
+                count => filled += count,
+            }
+        }
+        data.truncate(filled);
+        Some(data)
     }
 
     pub(crate) fn target(&self) -> Result<Vec<u8>> {
