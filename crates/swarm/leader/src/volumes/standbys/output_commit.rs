@@ -28,6 +28,7 @@ pub(super) fn obstacle(view: &Store, group: &Group<'_>) -> Option<String> {
     let stacks = BTreeSet::from_iter(users.map(|it| stack::of(&it.service_labels)));
     let name = match Vec::from_iter(stacks)[..] {
         [Some(name)] => name,
+        [None] => return Some("its service belongs to no stack".into()),
         [] => return Some("no task uses it".into()),
         _ => return Some("it is not used by one stack alone".into()),
     };
