@@ -24,6 +24,8 @@ fn the_guides_on_volumes_show_what_their_commands_print() -> Result<()> {
     overrides(&mut reader, json!({"db": {}}))?;
     let page = Page::read("docs/guides/standbys.md")?;
     standby_in_step(&reader, &page, w2)?;
+    page.finish()?;
+    let page = Page::read("docs/reference/rounds.md")?;
     rounds(&reader, &page, w1, w2)?;
     page.finish()?;
     choosing_a_copy(&mut reader)?;
@@ -138,7 +140,7 @@ fn standby_in_step(reader: &Reader<'_>, page: &Page, w2: &Host) -> Result<()> {
 }
 
 fn rounds(reader: &Reader<'_>, page: &Page, w1: &Host, w2: &Host) -> Result<()> {
-    reader.follows(page, "Tune it")?;
+    reader.follows(page, "Choose rounds")?;
     lose(reader, w1)?;
     reader.follows(page, "Fail over by hand")?;
     has_files(reader, &["orders"])?;

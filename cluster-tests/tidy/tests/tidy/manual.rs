@@ -13,6 +13,7 @@ const RUN_LIKE_GUIDES: &[&str] = &[
     "reference/devices.md",
     "reference/keys.md",
     "reference/monitoring.md",
+    "reference/rounds.md",
     "reference/traefik.md",
 ];
 
