@@ -1,6 +1,7 @@
 """Commits numbers to a database in /data, and appends each to /shared/acknowledged once it is committed.
 
 At each start, it appends the acknowledged numbers that the database lacks to /shared/lost. KIND names the database.
+A container behind a gate has no such files. It sends its lines to LEDGER, a `HOST:PORT` that first sends the earlier ones.
 """
 
 import importlib
@@ -12,7 +13,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, TextIO
 
 Store = tuple[set[int], Callable[[int], object]]
 
@@ -119,12 +120,20 @@ KINDS: dict[str, Callable[[], Store]] = {
 }
 
 stored, commit = KINDS[os.environ["KIND"]]()
-acknowledged = Path("/shared/acknowledged")
-with Path("/shared/lost").open("a") as lost, acknowledged.open() as earlier:
-    lost.writelines(line for line in earlier if int(line.split()[0]) not in stored)
-with acknowledged.open("a", buffering=1) as log:
-    while True:
-        number = time.monotonic_ns()
-        commit(number)
-        log.write(f"{number} {os.environ['HOST']} {socket.gethostname()}\n")
-        time.sleep(0.03)
+log: TextIO
+if "LEDGER" in os.environ:
+    host, port = os.environ["LEDGER"].split(":")
+    ledger = socket.create_connection((host, int(port)))
+    ledger.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    earlier, log = ledger.makefile().readlines(), ledger.makefile("w")
+    log.writelines(f"lost {line}" for line in earlier if int(line.split()[0]) not in stored)
+else:
+    acknowledged = Path("/shared/acknowledged")
+    earlier, log = acknowledged.read_text().splitlines(keepends=True), acknowledged.open("a")
+    with Path("/shared/lost").open("a") as lost:
+        lost.writelines(line for line in earlier if int(line.split()[0]) not in stored)
+while True:
+    number = time.monotonic_ns()
+    commit(number)
+    print(number, os.environ["HOST"], socket.gethostname(), file=log, flush=True)
+    time.sleep(0.03)

@@ -2,6 +2,7 @@
 
 mod costs;
 mod exits;
+mod upgrade;
 
 use std::fs;
 use std::io::{Read, Write};

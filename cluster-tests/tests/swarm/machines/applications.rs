@@ -413,6 +413,12 @@ impl<'a> Move<'a> {
             Ok(())
         })?;
         self.soon("all is protected", "starling swarm what-if --strict")?;
+        for (volume, _) in self.application.volumes {
+            let off = format!(
+                "said=$(starling volume copies {volume} 2>&1); ! echo \"$said\" | grep 'Output commit is off'"
+            );
+            self.soon("output commit is on", &off)?;
+        }
         ensure!(!programs(host).is_empty(), "{} runs nothing", host.name());
         Ok(host)
     }

@@ -14,23 +14,24 @@ use test_support::DEADLINE;
 use super::Shop;
 use crate::standbys::sync::costs::{cpu_of, delay};
 
-/// A bind would be an open exit, so the image has Python and PostgreSQL.
-const IMAGES: &str = r#"
-    "$REPOSITORY/scripts/lib/postgres-image" "$STARLING" complete >/dev/null; cd postgres-image
-    programs="/usr/bin/python3 /usr/bin/tar $(ls /usr/lib/python3.*/lib-dynload/_sqlite3*)"
-    cp -rL --parents $programs $(ldd $programs | sed -n 's,.*[[:space:]]\(/[^ ]*\) (.*,\1,p' | sort -u) /usr/lib/python3.*/ .
-    cp "$REPOSITORY/scripts/lib/orders.py" .; tar -c . | starling import - orders >/dev/null; cd ..; rm -r postgres-image"#;
-
 const FILE: &str = r#"
 x-common: &common
   stop_signal: SIGKILL
   deploy: {update_config: {monitor: 200ms}, restart_policy: {delay: 300ms}}
 services:
-  web: {<<: *common, image: orders, command: /usr/bin/python3 /orders.py, ports: ["PORT:80"], volumes: ["files:/data"], EXIT}
+  web:
+    <<: *common
+    image: shop
+    command: /usr/bin/python3 /orders.py
+    ports: ["808N:80"]
+    volumes: ["files:/data"]
+    deploy: {restart_policy: {delay: 300ms}, labels: {starling.route: "http://STACK.test,port=80"}}
+    EXIT
   db:
     <<: *common
     image: postgres:17
     environment: {POSTGRES_PASSWORD: none}
+    ports: ["543N:5432"]
     volumes: ["data:/var/lib/postgresql/data"]
     command: sh -c 'sed "s/host all all all md5/host all all all trust\\nhost replication all all trust/; s/^exec postgres/& OPTIONS/" /bin/serve | sh -e'
 volumes: {data: {}, files: {}}
@@ -85,12 +86,22 @@ fn row(title: &str, stacks: &[usize], mut measure: impl FnMut(usize) -> Result<f
     Ok(())
 }
 
+/// Four clients of a stack's database on another host, whose transactions have five statements.
+fn outside_clients(cluster: &Cluster, stack: usize) -> Result<f64> {
+    let script = format!(
+        "printf '%s;\\n' begin 'select 1' 'insert into numbers values (3)' 'select 1' commit >transaction.sql
+        pgbench -n -c 4 -T 8 -f transaction.sql -h {} -p 543{stack} -U postgres postgres | sed -n 's/^tps = \\([0-9.]*\\).*/\\1/p'",
+        cluster.host("w1").address()
+    );
+    Ok(sh(cluster.host("m1"), &script)?.trim().parse()?)
+}
+
 fn deploy(shop: &Shop<'_>, primary: &Host) -> Result<()> {
     for host in [shop.cluster.host("m1"), primary, shop.cluster.host("w2")] {
         sh(
             host,
             &format!(
-                "REPOSITORY={REPOSITORY} STARLING={}; {IMAGES}",
+                "'{REPOSITORY}/scripts/lib/postgres-image' '{}' python /usr/bin/tar; rm -r postgres-image",
                 host.binary()?.display()
             ),
         )?;
@@ -98,7 +109,8 @@ fn deploy(shop: &Shop<'_>, primary: &Host) -> Result<()> {
     shop.reader
         .sh("starling node update --availability pause w2")?;
     for (number, name) in STACKS.into_iter().enumerate() {
-        let file = (FILE.replace("PORT", &format!("808{number}")))
+        let file = (FILE.replace("N:", &format!("{number}:")))
+            .replace("STACK", name)
             .replace(
                 "EXIT",
                 if name == "waits" {
@@ -159,15 +171,20 @@ fn answers_beside_waits_and_a_replica() -> Result<()> {
         })?;
     }
     row(
-        "requests a second without a writer",
-        &[0, 2, 0, 2],
+        "requests a second through a route, without a writer",
+        &[0, 2, 0, 2, 0, 2],
         |stack| {
-            let (mut visitor, began) = (visitor(stack)?, Instant::now());
-            let requests = (0..).take_while(|_| began.elapsed() < Duration::from_secs(5));
-            Ok(
-                Result::<Vec<_>>::from_iter(requests.map(|_| visitor.get("nothing")))?.len() as f64
-                    / 5.0,
-            )
+            let (name, address) = (STACKS[stack], primary.address());
+            let load =
+                format!("wrk -t 1 -c 8 -d 4 -H 'Host: {name}.test' http://{address}/nothing");
+            let said = sh(cluster.host("m1"), &load)?;
+            let rate = said
+                .split_once("Requests/sec:")
+                .filter(|_| !said.contains("Non-2xx"));
+            Ok(rate
+                .and_then(|it| it.1.split_whitespace().next())
+                .with_context(|| said.clone())?
+                .parse()?)
         },
     )?;
     for millis in [0, 1, 40] {
@@ -182,6 +199,16 @@ fn answers_beside_waits_and_a_replica() -> Result<()> {
                 &format!("{millis} ms, 10 uploads and 30 commits in ms"),
                 &[0, 1, 2],
                 |it| time(it, "uploads"),
+            )?;
+            row(
+                &format!("{millis} ms, transactions a second of clients outside"),
+                &[0, 1],
+                |it| {
+                    let rate = outside_clients(&cluster, it);
+                    // The gate returns after its pause.
+                    std::thread::sleep(Duration::from_secs(if it == 0 { 11 } else { 0 }));
+                    rate
+                },
             )?;
             for work in ["reads", "download"] {
                 row(

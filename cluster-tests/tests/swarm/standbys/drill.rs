@@ -16,7 +16,7 @@ use nix::sys::signal::Signal;
 use test_support::{DEADLINE, expect_within, not_checked};
 
 use super::REPOSITORY;
-use super::hosts::{Swarm, deafen, has_provider, is_sync};
+use super::hosts::{Swarm, deafen, has_provider, is_gated, is_sync};
 use client::{Client, Run};
 use shop::{DATABASE, Shop, UPLOADS};
 
@@ -119,6 +119,9 @@ impl Cell {
             .as_array()
             .context("no effects")?;
         let expected: &[&str] = match role {
+            Role::Primary if is_gated() => {
+                &[DATABASE, UPLOADS, "shop_db", "shop_web", "shop.internal"]
+            }
             Role::Primary => &[DATABASE, "shop_db"],
             Role::Leader => &[UPLOADS, "shop_web", "shop.internal"],
             Role::Standby if is_sync() => &["shop_db", "shop_web", "shop.internal"],
@@ -217,6 +220,9 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
             })?;
             client.note_copied(copied);
             std::thread::sleep(WRITING.saturating_sub(copied.elapsed()));
+            if is_gated() {
+                swarm.has_gate(DATABASE)?;
+            }
             Ok(hosts)
         })?;
         let victim = match role {

@@ -34,6 +34,11 @@ pub(super) fn has_provider() -> bool {
     std::env::var_os("STARLING_PROVIDER").is_some()
 }
 
+/// Whether the drill's stack is protected, and so behind a gate.
+pub(super) fn is_gated() -> bool {
+    std::env::var("STARLING_SYNC").is_ok_and(|it| it == "gate")
+}
+
 /// Whether the drill has synchronous standbys. The variable names their mode.
 pub(super) fn is_sync() -> bool {
     std::env::var_os("STARLING_SYNC").is_some()
@@ -260,6 +265,12 @@ impl Swarm {
             ensure!(is_wanted(&claim), "{claim}");
             Ok(claim)
         })
+    }
+
+    /// Waits until the volume's writers get early answers.
+    pub(super) fn has_gate(&self, volume: &str) -> Result<()> {
+        let is_on = |it: &Value| it["Standbys"]["OutputCommit"] == true;
+        self.claim(volume, "output commit is on", &is_on).map(drop)
     }
 
     pub(super) fn primary(&self, volume: &str) -> Result<&Host> {

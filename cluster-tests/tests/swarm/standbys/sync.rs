@@ -4,6 +4,7 @@ pub(crate) mod costs;
 mod damage;
 mod everyday;
 mod faults;
+mod gated;
 
 use std::fs;
 use std::time::{Duration, Instant};

@@ -16,7 +16,7 @@ use test_support::DEADLINE;
 
 use crate::rented::cloud::{self, Cloud};
 use crate::standbys::REPOSITORY;
-use crate::standbys::hosts::{Swarm, has_provider, program_directories};
+use crate::standbys::hosts::{Swarm, has_provider, is_gated, program_directories};
 
 pub(super) const DATABASE: &str = "shop_data";
 pub(super) const UPLOADS: &str = "shop_uploads";
@@ -59,7 +59,7 @@ impl<'a> Shop<'a> {
         has_own_link: bool,
     ) -> Result<Shop<'a>> {
         let cluster = &swarm.cluster;
-        swarm.load_postgres("bare")?;
+        swarm.load_postgres(if is_gated() { "python" } else { "bare" })?;
         let (leader, primary) = (cluster.leader()?, cluster.follower()?);
         let is_free = |host: &&Host| ![leader.name(), primary.name()].contains(&host.name());
         let standby = cluster.hosts().find(is_free).context("no third host")?;
@@ -76,7 +76,8 @@ impl<'a> Shop<'a> {
             true => add_link(cluster)?,
             false => spare_address(cluster),
         };
-        let deploy = "starling stack deploy -c compose.yaml -c binds.yaml shop".to_owned();
+        let flag = if is_gated() { "-d --protect" } else { "" };
+        let deploy = format!("starling stack deploy {flag} -c compose.yaml -c binds.yaml shop");
         let add_address = match has_provider() {
             true => Cloud::unreliable(cluster)?.script(),
             false => format!("starling address add {address}/24"),
@@ -92,7 +93,10 @@ impl<'a> Shop<'a> {
             })?;
         }
         set(leader, "active")?;
-        run(format!("volume move {UPLOADS} {}", leader.name()))?;
+        match is_gated() {
+            true => swarm.has_gate(DATABASE)?,
+            false => drop(run(format!("volume move {UPLOADS} {}", leader.name()))?),
+        }
         let front = if is_holder { standby } else { leader };
         run(format!("address move {address} {}", front.name()))?;
         eventually("the address has moved", DEADLINE, || {
@@ -174,15 +178,20 @@ pub(super) fn plug(cluster: &Cluster, host: &Host, state: &str) -> Result<()> {
     cluster.in_outside_network(|| ip(&format!("link set front-{} {state}", host.name())))
 }
 
-/// The stack's file, and one that runs this machine's programs. That saves importing 70 MB on each host.
+/// The stack's file, and one that runs this machine's programs. That saves importing 70 MB on each host, but a gate needs
+/// them in the images.
 fn write_files(host: &Host) -> Result<()> {
-    let binds = Vec::from_iter(program_directories().map(|it| format!("{it}:{it}:ro")));
+    let directories = program_directories().filter(|_| !is_gated());
+    let binds = Vec::from_iter(directories.map(|it| format!("{it}:{it}:ro")));
     let program = fs::read_to_string(format!("{REPOSITORY}/scripts/lib/shop.py"))?;
     let web = json!({"volumes": binds, "command": ["/usr/bin/python3", "-c", program]});
     let binds = json!({"services": {"web": web, "db": {"volumes": binds}}});
     fs::write(host.dir().join("binds.yaml"), binds.to_string())?;
     let mut compose = COMPOSE.to_owned();
-    if let Ok(mode) = std::env::var("STARLING_SYNC") {
+    if is_gated() {
+        compose = compose.replace("        starling.standby: every=5s,failover=auto\n", "");
+        compose = compose.replace("    deploy:\n      labels:\nvolumes", "volumes");
+    } else if let Ok(mode) = std::env::var("STARLING_SYNC") {
         compose = compose.replace("every=5s", &format!("sync={mode}"));
     }
     Ok(fs::write(host.dir().join("compose.yaml"), compose)?)

@@ -201,6 +201,8 @@ fn the_first_start_of_wordpress() -> Result<()> {
         }
     }
     let m1 = swarm.cluster.host("m1");
+    // With the standby on the only manager, each write would wait.
+    swarm.cli("node update --availability pause m1")?;
     // Both stacks would otherwise get their first request after the first probe, at 30 s.
     let probe = "{healthcheck: {interval: 500ms, retries: 1000}}";
     fs::write(
@@ -224,6 +226,9 @@ fn the_first_start_of_wordpress() -> Result<()> {
                 "{name}: the installer answers after {:.1?}",
                 began.elapsed()
             );
+            if name == "protected" {
+                swarm.has_gate(&format!("{name}{run}_db"))?;
+            }
             swarm.cli(&format!("stack rm --detach=false {name}{run}"))?;
         }
     }

@@ -16,7 +16,7 @@ use crate::standbys::hosts::{Swarm, deafen, is_set, separate};
 use crate::standbys::setting;
 
 /// The tests that share `STARLING_FAULTS`.
-const DATABASES: u64 = 8;
+const DATABASES: u64 = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Victim {
@@ -224,8 +224,12 @@ impl Database {
     }
 }
 
+/// `mode` is that of `sync`, or `gate` for `sync=write` with output commit.
 fn loses_nothing(kind: &str, mode: &str) -> Result<()> {
-    let db = Database::start(kind, &format!("--label {}", LABEL.replace("write", mode)))?;
+    let db = match mode {
+        "gate" => Database::start_behind_gate(kind)?,
+        _ => Database::start(kind, &format!("--label {}", LABEL.replace("write", mode)))?,
+    };
     // Catching up then takes long enough for a fault.
     sh(
         db.in_step()?.0,
@@ -235,9 +239,12 @@ fn loses_nothing(kind: &str, mode: &str) -> Result<()> {
         setting("STARLING_FAULTS", 200)?.div_ceil(DATABASES),
         Random::new(setting("STARLING_SEED", 0)?),
     );
-    let faults = &FAULTS[..FAULTS.len() - if mode == "write" { 3 } else { 0 }];
+    let faults = &FAULTS[..FAULTS.len() - if mode == "commit" { 0 } else { 3 }];
     let mut history = Vec::new();
     for (number, &fault) in (1..=count).zip(faults.iter().cycle()) {
+        if mode == "gate" {
+            db.0.has_gate("data")?;
+        }
         let outcome = db.suffers(fault, Duration::from_millis(random.below(500)));
         let outcome = outcome.with_context(|| format!("{number}: {fault:?}"))?;
         println!("{kind} {number}: {fault:?}: {outcome:?}");
@@ -263,13 +270,13 @@ fn loses_nothing(kind: &str, mode: &str) -> Result<()> {
 #[test]
 #[ignore = "scripts/slow sync-faults"]
 fn postgres() -> Result<()> {
-    loses_nothing("postgres", "write")
+    loses_nothing("postgres", "gate")
 }
 
 #[test]
 #[ignore = "scripts/slow sync-faults"]
 fn mariadb() -> Result<()> {
-    loses_nothing("mariadb", "write")
+    loses_nothing("mariadb", "gate")
 }
 
 #[test]
@@ -281,13 +288,13 @@ fn sqlite_full() -> Result<()> {
 #[test]
 #[ignore = "scripts/slow sync-faults"]
 fn sqlite_normal() -> Result<()> {
-    loses_nothing("sqlite-normal", "write")
+    loses_nothing("sqlite-normal", "gate")
 }
 
 #[test]
 #[ignore = "scripts/slow sync-faults"]
 fn redis() -> Result<()> {
-    loses_nothing("redis", "write")
+    loses_nothing("redis", "gate")
 }
 
 #[test]
@@ -299,7 +306,19 @@ fn mmap() -> Result<()> {
 #[test]
 #[ignore = "scripts/slow sync-faults"]
 fn uploads() -> Result<()> {
-    loses_nothing("uploads", "write")
+    loses_nothing("uploads", "gate")
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn postgres_with_waits() -> Result<()> {
+    loses_nothing("postgres", "write")
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn sqlite_with_waits() -> Result<()> {
+    loses_nothing("sqlite-normal", "write")
 }
 
 #[test]

@@ -4,6 +4,8 @@ use crate::alone::{blocked, ends};
 use crate::rig::{Rig, until};
 use crate::waits::status;
 use sandbox::gate::{Marks, network_of};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -196,4 +198,30 @@ fn a_new_server_begins_with_the_gate_closed() {
     assert!(!gate.marks.confirm_until(Instant::now() + GRACE));
     rig.lists(0);
     assert!(gate.marks.ticket().is_empty());
+}
+
+#[test]
+#[ignore = "scripts/slow standby-power"]
+fn writes_until_the_power_fails() {
+    /// A record is far larger than a page, so that its sync ends later unless the page waits for it.
+    const RECORD: usize = 60_000;
+    let disk = PathBuf::from(std::env::var_os("STARLING_STANDBY").unwrap());
+    let (gate, mut rig) = (Gate::new(), Rig::new(": >content/log; : >content/page"));
+    let replica = Replica::new(disk.join("content"), disk.join("scratch"));
+    gate.add(&mut rig, "a", replica);
+    let open = |name| File::options().write(true).open(rig.path(name)).unwrap();
+    let (log, page) = (open("mount/log"), open("mount/page"));
+    for number in 1..10_000 {
+        let record = format!("{number:RECORD$}\n");
+        (log.write_all_at(record.as_bytes(), (number - 1) * record.len() as u64)).unwrap();
+        log.sync_data().unwrap();
+        page.write_all_at(format!("{number:9}").as_bytes(), 0)
+            .unwrap();
+        page.sync_data().unwrap();
+        if number % 20 == 0 {
+            gate.settle();
+            assert!(status(&rig).waits.early > 0);
+            println!("\nTOLD {number} records");
+        }
+    }
 }
