@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{Read, Write};
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -248,6 +248,12 @@ fn a_word_that_the_standby_lacks_leaves_by_no_exit() -> Result<()> {
         };
         let passed = Root::of(primary, &web)?.0.join("w/word");
         eventually("members reach each other", DEADLINE, || super::has(&fs::read_to_string(&passed)?, WORD))?;
+        // So many waiting answers make the gate lift its rule, which it may do only once the word is confirmed.
+        let crowd = (0..400).map(|_| {
+            let mut visitor = TcpStream::connect((primary.address(), 8080))?;
+            visitor.write_all(b"GET /word HTTP/1.0\r\n\r\n").map(|()| visitor)
+        });
+        let _crowd = cluster.in_outside_network(|| Ok(std::io::Result::<Vec<_>>::from_iter(crowd)?))?;
         let (visit, early) = (get(&cluster, primary, "/word", GRACE), shown()?);
         let health = sh(primary, &format!("starling inspect -f '{{{{.State.Health.Status}}}}' {db}"));
         resume()?;

@@ -425,6 +425,8 @@ fn lists(swarm: &Swarm, victim: &Host, kinds: &BTreeSet<String>, also_true: &[&s
         let problems = problems.filter(|it| it["Severity"] != "note");
         let mut found = BTreeSet::from_iter(problems.filter_map(|it| it["Kind"].as_str()));
         found.retain(|kind| kinds.contains(*kind) || !also_true.contains(kind));
+        // A protected stack asks for backups, and this swarm has no destination.
+        found.retain(|kind| !is_gated() || *kind != "backup-label");
         ensure!(found.iter().eq(kinds), "{list}");
         Ok(())
     })
