@@ -9,8 +9,9 @@
 
 use crate::outbox::Outbox;
 use crate::wire::{self, Dependency};
-use sandbox::gate::{MAX_VOLUMES, Marks, VolumeMark};
-use std::sync::Arc;
+use isolation::lock;
+use sandbox::gate::{MAX_VOLUMES, Marks, VolumeMark, network_of};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 #[cfg(doc)]
@@ -20,6 +21,36 @@ use crate::wire::Record;
 pub fn volume_key(name: &str) -> u64 {
     let hash = wire::hash(name.as_bytes());
     u64::from_le_bytes(std::array::from_fn(|at| hash[at])) | 1
+}
+
+/// How long a thread's network is remembered. The kernel reuses an ID only after all others, which takes far longer.
+const MEMORY: Duration = Duration::from_millis(5);
+
+/// Remembers the network of the last writer, because asking for it costs as much as a small write.
+#[derive(Default)]
+pub(crate) struct Writers(Mutex<Option<Writer>>);
+
+#[derive(Clone, Copy)]
+struct Writer {
+    thread: u32,
+    network: u64,
+    since: Duration,
+}
+
+impl Writers {
+    /// Returns `None` if the thread has ended.
+    pub(crate) fn network(&self, thread: u32, now: Duration) -> Option<u64> {
+        let known = lock(&self.0).filter(|it| it.thread == thread && now < it.since + MEMORY);
+        known.map(|it| it.network).or_else(|| {
+            let (network, since) = (network_of(&thread.to_string()).ok()?, now);
+            *lock(&self.0) = Some(Writer {
+                thread,
+                network,
+                since,
+            });
+            Some(network)
+        })
+    }
 }
 
 /// The gate that a server has joined.

@@ -3,7 +3,7 @@
 use crate::catch_up::Listing;
 use crate::changes::{Changes, Mark, Tracker};
 use crate::control::{Status, Waits};
-use crate::gated::Gated;
+use crate::gated::{Gated, Writers};
 use crate::missed::Missed;
 use crate::outbox::{Kind, Order, Outbox};
 use crate::tree::{Handle, Tree};
@@ -14,7 +14,7 @@ use crate::wire::{self, Change, Id, Name, NewFile, Record};
 use isolation::lock;
 use rustix::fs::FallocateFlags;
 use rustix::io::{Errno, Result};
-use sandbox::gate::{Marks, network_of};
+use sandbox::gate::Marks;
 use serde_bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -41,6 +41,7 @@ pub(crate) struct Volume {
     pub(crate) queued: Condvar,
     /// Notified when a standby has answered, or a session has ended.
     pub(crate) answered: Condvar,
+    writers: Writers,
     started: Instant,
 }
 
@@ -108,6 +109,7 @@ impl Volume {
             }),
             queued: Condvar::new(),
             answered: Condvar::new(),
+            writers: Writers::default(),
             started: Instant::now(),
         })
     }
@@ -226,7 +228,8 @@ impl Volume {
     /// must have ended it.
     fn commit_by_output(&self, number: u64, kind: Kind, thread: u32) -> bool {
         let is_member = |marks: Arc<Marks>| {
-            network_of(&thread.to_string()).is_ok_and(|it| marks.has_member(it))
+            let network = self.writers.network(thread, self.now());
+            network.is_some_and(|it| marks.has_member(it))
         };
         if !self.marks().is_some_and(is_member) {
             return false;

@@ -215,10 +215,11 @@ pub(crate) fn hash(block: &[u8]) -> Hash {
 }
 
 pub(crate) fn frame(value: &impl Serialize) -> Vec<u8> {
-    let mut frame = postcard::to_io(value, vec![0; 4]).expect("a frame is plain data");
-    let length = (frame.len() - 4) as u32;
-    frame[..4].copy_from_slice(&length.to_be_bytes());
-    frame
+    let length = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default());
+    let length = length.expect("a frame is plain data");
+    let mut frame = Vec::with_capacity(4 + length);
+    frame.extend((length as u32).to_be_bytes());
+    postcard::to_io(value, frame).expect("a frame is plain data")
 }
 
 /// The first frame of a side.
