@@ -120,9 +120,11 @@ async fn sibling(
         return Ok(None);
     };
     let found = api.swarm.query(Query::Stack(stack.into())).await?;
-    let services = found.services.into_iter();
-    let pinned = services.filter(|it| it.spec.task.image_pin.is_some() && has_tag(it, tag));
-    Ok(pinned.max_by_key(|it| it.image_chosen_at()))
+    let mut pinned = found.services;
+    pinned.retain(|it| it.spec.task.image_pin.is_some());
+    // Parsing the names of the images takes far longer than sorting.
+    pinned.sort_by_cached_key(|it| it.image_chosen_at());
+    Ok(pinned.into_iter().rfind(|it| has_tag(it, tag)))
 }
 
 /// The pin with this ID that a service of the caller has, unless the caller may pin this host's image itself.

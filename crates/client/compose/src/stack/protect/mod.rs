@@ -210,8 +210,12 @@ fn name_disabled(work: &mut Work<'_>) {
 
 /// The key in the file of the service with this name in the swarm.
 fn key_of<'a>(project: &'a Project, spec: &ServiceSpec) -> &'a str {
-    let mut keys = project.services.keys();
-    let key = keys.find(|key| full_name(project, key) == spec.name);
+    let own = spec.name.strip_prefix(&project.name);
+    let own = own.and_then(|it| it.strip_prefix('_')).unwrap_or_default();
+    // The name has hyphens for the dots of a key.
+    let mut with_dots = project.services.keys().filter(|key| key.contains('.'));
+    let key = (project.services.get_key_value(own).map(|it| it.0))
+        .or_else(|| with_dots.find(|key| full_name(project, key) == spec.name));
     key.map_or("", String::as_str)
 }
 
