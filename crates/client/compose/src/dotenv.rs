@@ -1,6 +1,6 @@
 //! `.env`, `env_file` and `label_file`. Messages never quote a line of these files, because it may be a secret.
 
-use crate::interpolate::{ExpandError, LookUp, expand};
+use crate::interpolate::{ExpandError, Growth, LookUp, expand};
 use crate::yaml::SourceLocation;
 use crate::{Error, Texts, Warning};
 
@@ -29,6 +29,7 @@ pub(crate) struct Reader<'a> {
     /// A lookup that takes precedence over the files.
     pub(crate) outer: LookUp<'a>,
     pub(crate) warnings: &'a mut Vec<Warning>,
+    pub(crate) growth: &'a mut Growth,
     pub(crate) values: Texts,
     /// The variables that the last file has set.
     pub(crate) names: std::collections::BTreeSet<String>,
@@ -41,6 +42,7 @@ pub fn variables_of(file: &str, text: &str) -> Result<(Texts, Vec<Warning>), Err
     let mut reader = Reader {
         outer: &|_| None,
         warnings: &mut warnings,
+        growth: &mut Growth::default(),
         values: Texts::new(),
         names: Default::default(),
         dialect: Dialect::StackVariables,
@@ -100,6 +102,8 @@ impl Reader<'_> {
                 }
                 Err(why) => self.instead(line, &why, &location)?,
             };
+            (self.growth.add(line, value.as_deref().unwrap_or_default()))
+                .map_err(|why| location.error(why))?;
             self.names.extend(value.is_some().then(|| name.to_owned()));
             self.values
                 .extend(value.map(|value| (name.to_owned(), value)));

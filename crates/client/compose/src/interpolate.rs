@@ -8,6 +8,27 @@ const MAX_DEPTH: usize = 32;
 /// The bytes that variables may add to one value, since each `.env` line can double the last. No config may be larger.
 const MAX_ADDED: usize = 1 << 20;
 
+/// The bytes that variables may add to all values of a project together.
+const MAX_TOTAL: usize = 64 << 20;
+
+/// The bytes that variables have added to a project's values.
+#[derive(Default)]
+pub(crate) struct Growth(usize);
+
+impl Growth {
+    /// Counts a text that has become `value`.
+    pub(crate) fn add(&mut self, text: &str, value: &str) -> Result<(), String> {
+        self.0 += value.len().saturating_sub(text.len());
+        match self.0 <= MAX_TOTAL {
+            true => Ok(()),
+            false => Err(format!(
+                "variables add more than {} MiB to the project's values",
+                MAX_TOTAL >> 20
+            )),
+        }
+    }
+}
+
 /// Why a text cannot be expanded.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ExpandError {

@@ -160,6 +160,7 @@ impl Loader<'_> {
         let mut sources = Texts::new();
         let mut reader = dotenv::Reader {
             outer: &look_up,
+            growth: &mut self.growth,
             warnings: &mut self.warnings,
             values: Texts::new(),
             names: BTreeSet::new(),

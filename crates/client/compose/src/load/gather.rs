@@ -144,14 +144,11 @@ impl Loader<'_> {
                     let text = (text, &node.location);
                     (self.project.inputs).note_text(self.options, path, text, variables);
                 }
-                let text = expand(
-                    text,
-                    &|name| variables.get(name).cloned(),
-                    &node.location,
-                    &mut self.warnings,
-                );
+                let look_up = |name: &str| variables.get(name).cloned();
+                let value = expand(text, &look_up, &node.location, &mut self.warnings)
+                    .and_then(|value| Ok(self.growth.add(text, &value).map(|()| value)?));
                 node.value =
-                    Value::Text(text.map_err(|error| node.error(&path.join("."), error.why))?);
+                    Value::Text(value.map_err(|error| node.error(&path.join("."), error.why))?);
             }
             Ok::<_, Error>(())
         })?;

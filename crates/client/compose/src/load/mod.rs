@@ -76,6 +76,7 @@ struct Loader<'a> {
     /// The `include`s and `extends` that are being followed.
     trail: Vec<String>,
     files_read: usize,
+    growth: crate::interpolate::Growth,
 }
 
 impl<'a> Loader<'a> {
@@ -87,6 +88,7 @@ impl<'a> Loader<'a> {
             warnings: Vec::new(),
             trail: Vec::new(),
             files_read: 0,
+            growth: Default::default(),
         }
     }
 

@@ -154,6 +154,7 @@ impl Loader<'_> {
         let mut read = |key: &str, files: Vec<EnvFile>| {
             let mut reader = dotenv::Reader {
                 outer: &outer,
+                growth: &mut self.growth,
                 warnings: &mut self.warnings,
                 values: Texts::new(),
                 names: BTreeSet::new(),

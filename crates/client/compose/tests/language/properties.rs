@@ -68,6 +68,7 @@ fn small_files_cannot_exhaust_memory_or_stack() {
     let chain =
         |line: fn(usize, usize) -> String| (0..99).map(|at| line(at + 1, at)).collect::<String>();
     let first = format!("x-0: &a0 {}\n", "x".repeat(9999));
+    let large = format!("A={}\n", "x".repeat(500_000));
     for (yaml, env, why) in [
         (
             first.clone() + &chain(|n, m| format!("x-{n}: &a{n} [*a{m}, *a{m}]\n")),
@@ -89,6 +90,16 @@ fn small_files_cannot_exhaust_memory_or_stack() {
             WEB.to_owned(),
             chain(|_, _| "A=x$A$A\n".to_owned()),
             "longer than",
+        ),
+        (
+            WEB.to_owned(),
+            large.clone() + &"B=$A\n".repeat(20_000),
+            "more than 64 MiB",
+        ),
+        (
+            format!("{WEB}x-all: [{}]", "$A, ".repeat(20_000)),
+            large,
+            "more than 64 MiB",
         ),
         (
             WEB.to_owned(),
