@@ -50,6 +50,7 @@ pub(crate) async fn try_tunnels(
     let talk = talk::open(&lab).await?;
     let heard = match start.elapsed() > LATE {
         true => Vec::new(),
+        false if examination.hosts.len() < 2 => talk.run(start).await,
         false => talk.run(start + TALK).await,
     };
     lab.close().await?;
