@@ -76,7 +76,7 @@ check_python() (
     need python3 python3-venv
     [ -x "$tools/bin/pip" ] || run python3 -m venv "$tools"
     run "$tools/bin/pip" install -q --disable-pip-version-check --no-compile ruff==0.14.0 mypy==1.18.2
-    files="scripts/lib/shop.py scripts/lib/commits.py scripts/lib/costs.py crates/host/volume-fs/tests/served"
+    files="scripts/lib/shop.py scripts/lib/commits.py scripts/lib/costs.py scripts/lib/everyday.py scripts/lib/orders.py crates/host/volume-fs/tests/served"
     style="--no-cache --line-length 120 --target-version py311"
     # shellcheck disable=SC2086 # words on purpose
     run "$tools/bin/ruff" format $style --diff $files
