@@ -109,3 +109,19 @@ impl Gated {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_network_is_remembered_only_for_its_thread_and_only_briefly() {
+        let (writers, ended, zero) = (Writers::default(), u32::MAX, Duration::ZERO);
+        let own = writers.network(std::process::id(), zero);
+        assert_eq!(own, network_of("self").ok());
+        assert_eq!(writers.network(ended, zero), None);
+        lock(&writers.0).as_mut().unwrap().thread = ended;
+        assert_eq!(writers.network(ended, zero), own);
+        assert_eq!(writers.network(ended, MEMORY), None);
+    }
+}
