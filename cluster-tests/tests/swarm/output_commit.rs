@@ -7,7 +7,6 @@ mod upgrade;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -183,22 +182,12 @@ fn a_gated_stack_loses_no_answered_order() -> Result<()> {
     })?;
     story.step("a daemon that stops pauses no reads", || {
         for host in [standby, primary] {
-            let has_stopped = AtomicBool::new(false);
-            std::thread::scope(|scope| {
-                scope.spawn(|| {
-                    while !has_stopped.load(Relaxed) {
-                        drop(get(
-                            &cluster,
-                            primary,
-                            "/cgi-bin/order?0",
-                            Duration::from_secs(1),
-                        ));
-                    }
-                });
-                let stopped = host.stop_daemon();
-                has_stopped.store(true, Relaxed);
-                stopped
-            })?;
+            // At nearly any moment, one of these writes is on its way.
+            let db = container(primary, "db")?;
+            let write = "touch /go; while test -e /go; do echo >/data/busy; usleep 1000; done";
+            sh(primary, &format!("starling exec -d {db} sh -c '{write}'"))?;
+            gets_early_answers()?;
+            host.stop_daemon()?;
             // Without the manager, no standby can be unlisted.
             let manager = cluster.host("m1").daemon().context("no manager")?;
             manager.signal(nix::sys::signal::Signal::SIGSTOP)?;
@@ -207,6 +196,7 @@ fn a_gated_stack_loses_no_answered_order() -> Result<()> {
                 .and(manager.signal(nix::sys::signal::Signal::SIGCONT))?;
             has(&page?, "up")?;
             host.wait_ready()?;
+            sh(primary, &format!("starling exec {db} rm /go"))?;
             shop.reports("shop_data", "true")?;
             gets_early_answers()?;
         }

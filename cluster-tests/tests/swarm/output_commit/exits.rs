@@ -26,7 +26,7 @@ const WORD: &str = "secret-";
 /// The time in which an open exit would show the word.
 const GRACE: Duration = Duration::from_millis(1500);
 
-/// `db` writes a word once `/write` exists, and tells it once `/tell` does. It passes it to `web` in capitals.
+/// `db` writes a word once `/write` exists, and tells it once `/tell` does. It passes it to `web` in capitals, and ends `last`.
 const FILE: &str = r#"
 x-common: &common
   image: busybox
@@ -35,8 +35,9 @@ x-common: &common
 services:
   web:
     <<: *common
-    ports: ["8080:80"]
+    ports: ["8080:80", "8081:81"]
     command: sh -c 'mkdir /w; httpd -h /w; while :; do nc -l -p 9 | tr A-Z a-z | tee -a /w/word; done'
+  last: {<<: *common, command: sh -c 'nc -l -p 9 >/dev/null; exit 7'}
   db:
     <<: *common
     volumes: ["data:/data"]
@@ -53,6 +54,7 @@ services:
           rm /tell 2>/dev/null || continue
           echo log.$$word; echo error.$$word >&2; touch /name.$$word; sh -c 'sleep 1d; :' top.$$word &
           echo member.$$word | tr a-z A-Z | nc web 9 &
+          echo | nc last 9 2>/dev/null &
           echo tcp.$$word | nc OUTSIDE 7000 &
           nslookup udp.$$word.test OUTSIDE >/dev/null 2>&1 &
           nslookup resolver.$$word.test >/dev/null 2>&1 &
@@ -140,10 +142,11 @@ struct Root(PathBuf);
 
 impl Root {
     fn of(host: &Host, id: &str) -> Result<Root> {
-        let mut all = host.container_processes();
-        all.retain(|it| it.group == id);
-        let first = all.iter().map(|it| it.id.pid).min().context("no process")?;
-        Ok(Root(format!("/proc/{first}/root").into()))
+        let mut all = host.container_processes().into_iter();
+        // Most other processes end soon.
+        let server = all.find(|it| it.group == id && it.args.starts_with("httpd"));
+        let pid = server.context("no process")?.id.pid;
+        Ok(Root(format!("/proc/{pid}/root").into()))
     }
 
     fn asks(&self, order: &str, answer: &str, limit: Duration) -> Result<()> {
@@ -173,6 +176,8 @@ fn a_word_that_the_standby_lacks_leaves_by_no_exit() -> Result<()> {
     shop.deploy(&FILE.replace("OUTSIDE", &outside.to_string()))?;
     let [primary, standby] = shop.reports("shop_data", "true")?;
     let (db, web) = (container(primary, "db")?, container(primary, "web")?);
+    let last = container(primary, "last")?;
+    let passed = Root::of(primary, &web)?.0.join("w/word");
     let (root, manager) = (
         Root::of(primary, &db)?,
         cluster.host("m1").daemon().context("no manager")?,
@@ -216,6 +221,7 @@ fn a_word_that_the_standby_lacks_leaves_by_no_exit() -> Result<()> {
         root.asks("tell", "told", DEADLINE)?;
         let commands = [
             format!("starling logs -f {db}"),
+            format!("starling wait {last} && echo {WORD}"),
             format!("starling top {db}"),
             format!("starling diff {db}"),
             format!("starling cp {db}:/data/word - | strings"),
@@ -246,14 +252,7 @@ fn a_word_that_the_standby_lacks_leaves_by_no_exit() -> Result<()> {
             all.insert("any packet", packets.contains(WORD));
             anyhow::Ok(all)
         };
-        let passed = Root::of(primary, &web)?.0.join("w/word");
         eventually("members reach each other", DEADLINE, || super::has(&fs::read_to_string(&passed)?, WORD))?;
-        // So many waiting answers make the gate lift its rule, which it may do only once the word is confirmed.
-        let crowd = (0..400).map(|_| {
-            let mut visitor = TcpStream::connect((primary.address(), 8080))?;
-            visitor.write_all(b"GET /word HTTP/1.0\r\n\r\n").map(|()| visitor)
-        });
-        let _crowd = cluster.in_outside_network(|| Ok(std::io::Result::<Vec<_>>::from_iter(crowd)?))?;
         let (visit, early) = (get(&cluster, primary, "/word", GRACE), shown()?);
         let health = sh(primary, &format!("starling inspect -f '{{{{.State.Health.Status}}}}' {db}"));
         resume()?;
@@ -271,13 +270,23 @@ fn a_word_that_the_standby_lacks_leaves_by_no_exit() -> Result<()> {
     })?;
 
     story.step(
-        "nor without the daemon, the host's rules and the server",
+        "nor under many answers, or without the daemon, the host's rules and the server",
         || {
             write_unconfirmed()?;
             let word = fs::read_to_string(root.0.join("data/word"))?
                 .trim()
                 .to_owned();
             let mut capture = Capture::on(primary)?;
+            root.asks("tell", "told", DEADLINE)?;
+            // So many waiting resets make the gate lift its rule, which it may do only once the word is confirmed.
+            cluster.in_outside_network(|| {
+                let (refusing, limit) =
+                    ((primary.address(), 8081).into(), Duration::from_millis(1));
+                (0..500).for_each(|_| drop(TcpStream::connect_timeout(&refusing, limit)));
+                Ok(())
+            })?;
+            std::thread::sleep(GRACE);
+            drop(get(&cluster, primary, "/word", GRACE));
             primary.kill_daemon()?;
             sh(primary, "nft flush ruleset")?;
             root.asks("tell", "told", DEADLINE)?;
