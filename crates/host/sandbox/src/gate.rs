@@ -175,6 +175,15 @@ impl Marks {
         self.is_allowed() && self.volumes().all(|it| it.slot.is_ready.load(SeqCst) != 0)
     }
 
+    /// Whether a member's writer may get its answer early. If only a lifted rule prevents that, it demands the rule back.
+    pub fn ask_for_early_answer(&self) -> bool {
+        let (is_ready, is_lifted) = (self.is_ready(), self.is_lifted());
+        if is_ready && is_lifted {
+            self.demands().notify();
+        }
+        is_ready && !is_lifted
+    }
+
     /// Ends these marks for good. What is unconfirmed by now never leaves the stack.
     pub fn end(&self) {
         self.allow(false);
@@ -307,17 +316,13 @@ impl VolumeMark<'_> {
     /// As [`VolumeMark::raise`], for a record whose writer is to get its answer now. Returns false if it must wait after all.
     pub fn raise_for_answer(self, number: u64) -> bool {
         let marks = self.marks;
-        let may = || marks.is_ready() && !marks.is_lifted();
-        if !may() {
-            if marks.is_ready() {
-                marks.demands().notify();
-            }
+        if !marks.ask_for_early_answer() {
             return false;
         }
         self.raise(number);
         self.slot.answered.fetch_max(number, SeqCst);
         marks.0.early_answers.fetch_add(1, SeqCst);
-        may()
+        marks.ask_for_early_answer()
     }
 
     /// The last record that was answered early, unless it is confirmed. Later changes of other volumes must follow it.

@@ -227,11 +227,12 @@ impl Volume {
     /// Makes the gate wait for a record in place of its writer, if the writer is behind the gate. For a sync, the primary's disk
     /// must have ended it.
     fn commit_by_output(&self, number: u64, kind: Kind, thread: u32) -> bool {
-        let is_member = |marks: Arc<Marks>| {
+        let is_member = |marks: &Marks| {
             let network = self.writers.network(thread, self.now());
             network.is_some_and(|it| marks.has_member(it))
         };
-        if !self.marks().is_some_and(is_member) {
+        // A writer that waits needs no barrier, which would slow the standby down.
+        if !(self.marks()).is_some_and(|it| is_member(&it) && it.ask_for_early_answer()) {
             return false;
         }
         let mut streams = lock(&self.streams);

@@ -44,8 +44,8 @@ impl Traffic {
 
     /// Counts packets, and the answers among them that must wait. Returns the least time for which the rule is to be lifted.
     ///
-    /// Each delay costs a round trip, and each early answer saves one. The clients of a database outside its stack have several
-    /// delays for each commit.
+    /// Each delay costs a round trip and the work of the queue, and each early answer saves a round trip. A commit gets two,
+    /// for its write and its sync. The clients of a database outside its stack have several delays for each commit.
     pub(super) fn add(
         &mut self,
         (packets, delays): (usize, u64),
@@ -61,7 +61,7 @@ impl Traffic {
         self.packets.sum += packets;
         self.delays.sum += delays;
         let saved = early_answers - self.delays.early_answers;
-        let is_costly = self.delays.sum >= MANY_DELAYS && self.delays.sum > saved;
+        let is_costly = self.delays.sum >= MANY_DELAYS && 2 * self.delays.sum > saved;
         let is_idle = self.packets.sum >= IDLE_PACKETS && now - self.packets.since >= PERIOD;
         let time = (is_costly.then_some(PAUSE)).or(is_idle.then_some(Duration::ZERO))?;
         *self = Traffic::new(early_answers, now);
@@ -87,6 +87,7 @@ mod tests {
     fn the_rule_is_lifted_only_where_the_gate_saves_less_than_it_costs() {
         assert_eq!(decision(10, 0, 0), Some(Duration::ZERO), "only readers");
         assert_eq!(decision(5, 5, 2), Some(PAUSE), "clients of a database");
+        assert_eq!(decision(5, 3, 4), Some(PAUSE), "few of them");
         assert_eq!(decision(1, 0, 0), None, "few readers");
         assert_eq!(decision(50, 1, 1), None, "a site beside a writer");
         assert_eq!(decision(50, 5, 300), None, "requests with many commits");
