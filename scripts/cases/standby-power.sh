@@ -56,5 +56,5 @@ for cut in $(seq "$cuts"); do
     page=$(debugfs -R 'cat /content/page' "$disk" 2>/dev/null | tr -d ' ')
     log=$(debugfs -R 'cat /content/log' "$disk" 2>/dev/null | tr -d ' \0' | awk '$0 != NR { exit } { last = NR } END { print last + 0 }')
     say "cut $cut: the writer has told $told, and the standby has the page of $page and the log up to $log"
-    if [ "$told" -gt "$page" ] || [ "$page" -gt "$log" ]; then die "that is no state of the primary since it told: see $disk"; fi
+    if [ "$told" -gt "$page" ] || [ "$page" -gt "$log" ]; then die "the primary never had that state after it told: see $disk"; fi
 done

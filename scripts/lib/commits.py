@@ -1,7 +1,7 @@
 """Commits numbers to a database in /data, and appends each to /shared/acknowledged once it is committed.
 
 At each start, it appends the acknowledged numbers that the database lacks to /shared/lost. KIND names the database.
-A container behind a gate has no such files. It sends its lines to LEDGER, a `HOST:PORT` that first sends the earlier ones.
+Behind a gate, it sends its lines to LEDGER instead, a `HOST:PORT` that first sends the earlier ones.
 """
 
 import importlib

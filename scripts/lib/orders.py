@@ -1,4 +1,4 @@
-"""The web service of the measurement of output commit. A request's path names its work, and the answer has its CPU seconds."""
+"""The web service that measures output commit. A request's path names its work, and the answer has its CPU seconds."""
 
 import io
 import os
@@ -10,6 +10,7 @@ import tempfile
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from subprocess import run
 
 LARGE = os.urandom(4 << 20)
@@ -54,8 +55,7 @@ class Work:
 
     def uploads(self) -> None:
         for _ in range(10):
-            with open(f"/data/{time.time_ns()}", "wb") as file:
-                file.write(LARGE[:4000])
+            Path(f"/data/{time.time_ns()}").write_bytes(LARGE[:4000])
         self.commits()
 
     def reads(self) -> None:
@@ -83,7 +83,9 @@ class Work:
 
     def sqlite(self) -> None:
         db = sqlite3.connect(tempfile.mkdtemp(dir="/data") + "/db", isolation_level=None)
-        db.executescript("pragma journal_mode=wal; pragma synchronous=normal; create table t (n); create index i on t (n)")
+        db.executescript(
+            "pragma journal_mode=wal; pragma synchronous=normal; create table t (n); create index i on t (n)"
+        )
         for number in range(10000):
             db.execute("insert into t values (?)", (number,))
 

@@ -8,7 +8,7 @@ use crate::support::{root, sources};
 const COMMANDS: [&str; 2] = ["scripts/slow", "scripts/bench"];
 
 /// The ignored functions that are not tests: file, name and reason.
-const NOT_TESTS: [(&str, &str, &str); 3] = [
+const NOT_TESTS: [(&str, &str, &str); 4] = [
     (
         "cluster-tests/tests/engine/hosts.rs",
         "owner",
@@ -18,6 +18,11 @@ const NOT_TESTS: [(&str, &str, &str); 3] = [
         "crates/host/engine/tests/engine/records.rs",
         "on_a_small_disk",
         "another test runs it on a disk of its own",
+    ),
+    (
+        "crates/host/volume-fs/tests/served/gated.rs",
+        "writes_until_the_power_fails",
+        "the writer in the virtual machine of the case standby-power",
     ),
     (
         "crates/swarm/repository/src/tests.rs",

@@ -3,8 +3,8 @@
 //! A seccomp filter refuses them. But 32-bit x86 programs open all their sockets through `socketcall`, whose arguments are in
 //! memory, where no filter sees them. The kernel asks the member's gate process about those calls.
 //!
-//! Another thread could change the arguments after that check. The gate protects a stack's own answers, and is no boundary
-//! against a program that means to pass it.
+//! Another thread could change the arguments after that check. The gate protects a stack's own answers, and cannot stop
+//! a program that means to pass it.
 
 use std::fs::File;
 use std::io;
