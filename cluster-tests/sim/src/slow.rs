@@ -47,6 +47,12 @@ impl Load {
         self.mistakes.len()
     }
 
+    /// Whether its daemon has been silent for so long, in a stall that a leader may not know to have ended.
+    pub(super) fn has_stalled_for(&self, time: Duration, now: Timestamp) -> bool {
+        now < self.stalled_until + PROBE_TIMEOUT
+            && self.stalled_since + time <= now.min(self.stalled_until)
+    }
+
     /// The absence limit and the presence port that a session begins with.
     pub(super) fn supervisor(&self) -> (Option<Duration>, Option<u16>) {
         let supervisor = self.is_supervised.then_some((ABSENCE_LIMIT, PRESENCE_PORT));
@@ -145,6 +151,20 @@ impl World {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_long_stall_counts_and_only_while_it_lasts() {
+        let at = |seconds| Timestamp(0) + Duration::from_secs(seconds);
+        let counts = |until, now| {
+            let load = Load {
+                stalled_until: at(until),
+                ..Load::default()
+            };
+            load.has_stalled_for(Duration::from_secs(3), at(now))
+        };
+        assert!(counts(5, 3) && counts(5, 5));
+        assert!(!counts(5, 2) && !counts(2, 2) && !counts(5, 6));
+    }
 
     #[test]
     fn mistakes_about_a_slow_host_count_from_zero_only_for_a_new_node() {

@@ -9,9 +9,11 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 55] = [
+const REGRESSION_SEEDS: [u64; 57] = [
+    249,
     302,
     343,
+    360,
     664,
     867,
     1722,

@@ -330,6 +330,30 @@ fn restarts_begin_together_only_if_one_repeats_a_failed_attempt() {
 }
 
 #[test]
+fn a_restart_begins_beside_an_update_only_if_that_repeats_a_failed_attempt() {
+    for (state, is_accepted) in [(TaskState::Failed, true), (TaskState::Shutdown, false)] {
+        let mut history = History::new(spec("web", 2, UpdateOrder::StartFirst));
+        history.update_image();
+        history.place("other", 2, DesiredState::Running, TaskState::Running);
+        history.place("attempt", 1, DesiredState::Running, state);
+        let restart = Change::SetReplace {
+            id: "other".into(),
+            reason: Some(ReplaceReason::Restart),
+        };
+        (history.commit(vec![
+            set_desired("attempt", DesiredState::Shutdown),
+            restart,
+        ]))
+        .unwrap();
+        history.idle(VIEW_AGE + 1);
+        let successors = [("third", 1), ("fourth", 2)]
+            .map(|(id, slot)| history.create(id, slot, DesiredState::Running));
+        let verdict = history.commit(successors.into());
+        assert_verdict(verdict, is_accepted, "under parallelism 1");
+    }
+}
+
+#[test]
 fn restarts_exceed_the_parallelism_only_just_after_an_update_has_lowered_it() {
     for (delay, is_accepted) in DELAYS {
         let mut web = spec("web", 2, UpdateOrder::StartFirst);

@@ -58,7 +58,8 @@ impl Pace {
                     continue;
                 }
                 let counted = begun.iter().filter(|s| match slots.contains(*s) {
-                    true => is_restart || !restarts(s),
+                    true if restarts(s) => is_restart,
+                    true => !is_restart || !yields_its_turn(step.view, id, s, true),
                     false => !lately(s) && !yields_its_turn(step.view, id, s, is_restart),
                 });
                 let counted = counted.filter(|s| !repeats_attempt(step.view.tasks_in_slot(id, s)));

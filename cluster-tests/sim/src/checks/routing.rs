@@ -18,6 +18,8 @@ use store::{Changed, Event, Store};
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 /// A host counts as lost only while its probes fail. This covers a probe's timeout and a slow answer to the next.
 const RECENTLY: Duration = Duration::from_secs(2);
+/// A holder whose daemon hangs for this long keeps its address only while it misses no change.
+const SILENCE: Duration = Duration::from_secs(3);
 
 fn has_routes(view: &Store) -> bool {
     view.services().any(|it| !it.routes_in_force().is_empty())
@@ -197,6 +199,7 @@ impl World {
                 let missed_at = self.routing.missed_at[manager][host];
                 missed_at.is_some_and(|at| self.now.since(at) < RECENTLY)
                     || self.routing.heard_failing[manager][host]
+                    || self.hosts[host].load.has_stalled_for(SILENCE, self.now)
                     || !self.follows(host, manager)
             });
             let has_cause = is_troubled || !suits(view, address, old);
