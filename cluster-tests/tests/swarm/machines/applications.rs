@@ -371,7 +371,10 @@ impl<'a> Move<'a> {
             ..
         } = self.application;
         let https = match self.application.gets_https {
-            true => format!("--https {service}={name}.example.com:{port} "),
+            // The file stays unchanged, so it goes on publishing that port.
+            true => format!(
+                "--https {service}={name}.example.com:{port} --accept {service}:plain-port "
+            ),
             false => String::new(),
         };
         // The check reports a container that has not passed its first probe.
