@@ -196,9 +196,10 @@ impl Claim {
 
     /// When its schedule wants a backup before its interval has passed. `started_at` is when its newest task began to run, jobs aside.
     pub fn extra_backup(&self, started_at: Option<Timestamp>) -> Option<Timestamp> {
-        let backups = self.backups.as_ref().filter(|it| {
-            it.policy.every.is_some() && !it.policy.snapshot.stop && it.failure.is_none()
-        })?;
+        let backups = self
+            .backups
+            .as_ref()
+            .filter(|it| it.policy.every.is_some() && !it.policy.snapshot.stop)?;
         let last = backups.last_good.as_ref()?.at;
         // Tracking begins with a task. One that keeps crashing must not cause a full copy each time.
         let is_untracked = backups
@@ -208,16 +209,17 @@ impl Claim {
             .filter(|it| is_untracked && *it > last)
             .map(|it| it + MINUTE / 2);
         let soon = self.unsaved_failover().map(|_| last + MINUTE).or(tracked);
-        soon.into_iter()
-            .chain(self.follow_up().map(|it| it.1))
-            .min()
+        let due = soon.into_iter().chain(self.follow_up().map(|it| it.1));
+        // One that has failed, as in a power cut, is still due. The schedule's next may be an hour away.
+        let retry = backups.failure.as_ref().map(|it| it.at + it.retry_delay());
+        due.min().map(|at| retry.map_or(at, |retry| at.max(retry)))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::volume::backup::Saved;
+    use crate::volume::backup::{Failure, Saved};
     use crate::volume::claim::tests::claim;
 
     #[test]
@@ -309,5 +311,20 @@ mod tests {
             untracked.extra_backup(Some(minute(30))),
             Some(minute(30) + MINUTE / 2)
         );
+    }
+
+    #[test]
+    fn an_extra_backup_that_has_failed_is_tried_again_after_a_pause() {
+        let mut claim = saved_at(100, Some(Stretch::UNTRACKED));
+        for (count, retry) in [(1, 103), (3, 106)] {
+            claim.backups.as_mut().unwrap().failure = Some(Failure {
+                run: "run".into(),
+                at: minute(102),
+                count,
+                error: "its host is down".into(),
+            });
+            assert_eq!(claim.extra_backup(Some(minute(101))), Some(minute(retry)));
+            assert_eq!(claim.extra_backup(None), None);
+        }
     }
 }
