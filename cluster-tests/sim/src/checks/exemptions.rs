@@ -407,6 +407,49 @@ fn a_second_slot_is_restarted_or_drained_only_if_the_first_successor_has_no_node
 }
 
 #[test]
+fn a_successor_of_another_spec_passes_a_slot_without_a_node_only_as_a_restart() {
+    for (image, canaries, is_marked, is_accepted) in [
+        (None, 0, true, true),
+        (None, 0, false, false),
+        (Some("next"), 0, true, false),
+        (Some("next"), 1, true, true),
+        (Some("next"), 1, false, false),
+    ] {
+        let mut next = spec("web", 2, UpdateOrder::StartFirst);
+        let mut history = History::new(next.clone());
+        history.place("other", 2, DesiredState::Running, TaskState::Running);
+        match image {
+            Some(image) => Arc::make_mut(&mut next.task).container.image = image.into(),
+            None => constrain(&mut next, "node.role==worker"),
+        }
+        history.update(next.clone());
+        let fourth = history.create("fourth", 2, DesiredState::Running);
+        if canaries > 0 {
+            next.update_canary = canaries;
+            Arc::make_mut(&mut next.task).container.image = "canary".into();
+            history.update(next);
+        }
+        let mut status = TaskStatus::new(TaskState::Pending, NOW, "");
+        status.error = "no suitable node".into();
+        let changes = vec![
+            history.create("third", 1, DesiredState::Running),
+            Change::SetTaskStatus {
+                id: "third".into(),
+                status,
+            },
+            Change::SetReplace {
+                id: "other".into(),
+                reason: is_marked.then_some(ReplaceReason::Restart),
+            },
+        ];
+        history.commit(changes).unwrap();
+        history.idle(VIEW_AGE + 1);
+        let verdict = history.commit(vec![fourth]);
+        assert_verdict(verdict, is_accepted, "under parallelism 1");
+    }
+}
+
+#[test]
 fn tasks_overlap_only_just_after_a_drained_node_went_down() {
     for (delay, is_accepted) in DELAYS {
         let mut history = History::new(spec("web", 1, UpdateOrder::StopFirst));

@@ -1,6 +1,6 @@
 //! A slot counts against an update's parallelism until its new task has run for the configured delay.
 
-use super::updates::{configs, is_dirty, should_run, yields_its_turn};
+use super::updates::{configs, is_dirty, is_restart, should_run, yields_its_turn};
 use super::{CheckResult, Step, placement::suits};
 use model::{ServiceId, SlotKey, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,9 +48,9 @@ impl Pace {
                 let mut wanted = tasks
                     .iter()
                     .filter(|t| t.is_wanted() || t.meta.changed == step.index);
-                tasks
-                    .last()
-                    .is_some_and(|new| wanted.all(|t| t.spec == new.spec || !t.may_run()))
+                tasks.last().is_some_and(|new| {
+                    wanted.all(|t| is_restart(step.view, t, new) || !t.may_run())
+                })
             };
             // In one pass, updates get their turn before restarts, and each kind counts the earlier slots in its own way.
             for is_restart in [false, true] {

@@ -4,7 +4,7 @@ use super::placement::{satisfies, suits};
 use super::{CheckResult, Step, jobs};
 use model::node::{Availability, NodeState};
 use model::service::{Mode, Service, UpdateConfig, UpdateOrder, UpdateState};
-use model::{Change, DesiredState, Node, ServiceId, SlotKey, Task, TaskState};
+use model::{Change, DesiredState, Node, ServiceId, SlotKey, Task, TaskSpec, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{Changed, Event, Store};
@@ -79,7 +79,7 @@ impl Updates {
                     .view
                     .tasks_in_slot(&new.service, &new.slot_key())
                     .iter();
-                let is_restart = slot.all(|t| !t.is_wanted() || t.spec == new.spec);
+                let is_restart = slot.all(|t| !t.is_wanted() || is_restart(step.view, new, t));
                 *taken_out.entry(&new.service).or_insert(true) &= is_restart;
             }
         }
@@ -227,6 +227,20 @@ impl Updates {
         }
         Ok(())
     }
+}
+
+/// Whether `new` only restarts `old`. A marked task gets its slot's spec, even if no update would have replaced it for
+/// that: because only the placement differs, or because canaries hold the other slots.
+pub(super) fn is_restart(view: &Store, old: &Task, new: &Task) -> bool {
+    let canary = view.service(&old.service).and_then(|it| it.canary.as_ref());
+    let with_old_placement = TaskSpec {
+        placement: old.spec.placement.clone(),
+        ..TaskSpec::clone(&new.spec)
+    };
+    old.spec == new.spec
+        || (old.replace.is_some()
+            && (*old.spec == with_old_placement
+                || canary.is_some_and(|it| it.stable.task == new.spec)))
 }
 
 /// Whether a slot that is being replaced leaves its turn to another one. It does so for a restart if its task has failed or has
