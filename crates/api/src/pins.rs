@@ -110,21 +110,45 @@ fn has_tag(service: &Service, wanted: &Reference) -> bool {
     tag(&service.spec.task.container.image).as_ref() == Some(wanted)
 }
 
-/// The service of the same stack that was last pinned under this name. One that is new to the name runs the same code.
-async fn sibling(
-    api: &Api,
-    spec: &ServiceSpec,
-    tag: &Reference,
-) -> Result<Option<Arc<Service>>, ApiError> {
-    let Some(stack) = model::stack::of(&spec.labels) else {
-        return Ok(None);
-    };
-    let found = api.swarm.query(Query::Stack(stack.into())).await?;
-    let mut pinned = found.services;
-    pinned.retain(|it| it.spec.task.image_pin.is_some());
-    // Parsing the names of the images takes far longer than sorting.
-    pinned.sort_by_cached_key(|it| it.image_chosen_at());
-    Ok(pinned.into_iter().rfind(|it| has_tag(it, tag)))
+/// The pinned services of the stack that a request writes to. They are read once, however many services it has.
+#[derive(Default)]
+pub(crate) struct Siblings {
+    stack: Option<String>,
+    /// Those whose image's name has not been parsed yet, which takes far longer than sorting. The newest pin is last.
+    unread: Vec<Arc<Service>>,
+    by_tag: BTreeMap<Reference, Arc<Service>>,
+}
+
+impl Siblings {
+    /// The service of the same stack that was last pinned under this name. One that is new to the name runs the same code.
+    async fn find(
+        &mut self,
+        api: &Api,
+        spec: &ServiceSpec,
+        wanted: &Reference,
+    ) -> Result<Option<Arc<Service>>, ApiError> {
+        let Some(stack) = model::stack::of(&spec.labels) else {
+            return Ok(None);
+        };
+        if self.stack.as_deref() != Some(stack) {
+            let mut unread = api.swarm.query(Query::Stack(stack.into())).await?.services;
+            unread.retain(|it| it.spec.task.image_pin.is_some());
+            unread.sort_by_cached_key(|it| it.image_chosen_at());
+            *self = Siblings {
+                stack: Some(stack.into()),
+                unread,
+                by_tag: BTreeMap::new(),
+            };
+        }
+        while !self.by_tag.contains_key(wanted)
+            && let Some(next) = self.unread.pop()
+        {
+            if let Some(tag) = tag(&next.spec.task.container.image) {
+                self.by_tag.entry(tag).or_insert(next);
+            }
+        }
+        Ok(self.by_tag.get(wanted).cloned())
+    }
 }
 
 /// The pin with this ID that a service of the caller has, unless the caller may pin this host's image itself.
@@ -225,6 +249,7 @@ pub(crate) async fn settle(
     service: Option<&Service>,
     resolves: bool,
     built: &str,
+    siblings: &mut Siblings,
 ) -> Result<Option<ImageNote>, ApiError> {
     if let Some(value) = spec.labels.get(SHARE_LABEL)
         && !matches!(value.as_str(), "true" | "false")
@@ -270,7 +295,7 @@ pub(crate) async fn settle(
         })?;
         (Local::of(&image, &tag).pin, None)
     } else if current.is_none()
-        && let Some(sibling) = sibling(api, spec, &tag).await?
+        && let Some(sibling) = siblings.find(api, spec, &tag).await?
     {
         let as_sibling = Current {
             pin: sibling.spec.task.image_pin.as_ref(),

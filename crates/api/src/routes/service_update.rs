@@ -142,7 +142,15 @@ pub(crate) async fn update(mut call: Call, id: &str) -> Result<Response<Body>, A
                 convert::own_labels::ensure_known(&spec, Some(&service.spec))?;
             }
             let (resolves, built) = (params.resolves_image, &params.built_image);
-            note = pins::settle(&api, &mut spec, Some(&*service), resolves, built).await?;
+            note = pins::settle(
+                &api,
+                &mut spec,
+                Some(&*service),
+                resolves,
+                built,
+                &mut Default::default(),
+            )
+            .await?;
             let spec = Arc::new(spec);
             let write = Write::UpdateService {
                 id: service.id.clone(),

@@ -130,7 +130,15 @@ pub(crate) async fn create(mut call: Call) -> Result<Response<Body>, ApiError> {
     tolerated.extend(super::routing::warning(&call.api, None, &spec).await);
     let resolves = call.query.boolean(RESOLVE_IMAGE)?;
     let built = call.query.get(BUILT_IMAGE);
-    let note = pins::settle(&call.api, &mut spec, None, resolves, built).await?;
+    let note = pins::settle(
+        &call.api,
+        &mut spec,
+        None,
+        resolves,
+        built,
+        &mut Default::default(),
+    )
+    .await?;
     let write = Write::CreateService(Arc::new(spec.clone()));
     if call.query.boolean("dryRun")? {
         let plan = planned(&call.api, write).await?;

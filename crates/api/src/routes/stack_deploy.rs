@@ -74,13 +74,15 @@ async fn converted<'a>(
     params: Params,
     old: Option<&'a Service>,
     (one, body): (&sent::StackServiceWrite, Update),
+    siblings: &mut pins::Siblings,
 ) -> Result<Converted<'a>, ApiError> {
     let (mut spec, mut warnings) = spec_of(body, old, &one.registry_auth, params.version)?;
     let old_spec = old.map(|it| &*it.spec);
     if params.knows_labels {
         convert::own_labels::ensure_known(&spec, old_spec)?;
     }
-    let note = pins::settle(api, &mut spec, old, params.resolves_image, &one.built_image).await?;
+    let (resolves, built) = (params.resolves_image, &one.built_image);
+    let note = pins::settle(api, &mut spec, old, resolves, built, siblings).await?;
     warnings.extend(spec.schedule.as_ref().and_then(|it| it.warning()));
     warnings.extend(super::routing::warning(api, old_spec, &spec).await);
     let is_same = |old: &ServiceSpec| {
@@ -119,7 +121,7 @@ fn timeout(request: &sent::StackDeployRequest) -> Result<Option<Duration>, ApiEr
 /// - Query `accept` (`String`): `unprotected` lets services lose or lack the protection of the stack.
 /// - Body (`stack::StackDeployRequest`)
 /// - Response 200 (`stack::StackDeployResponse`)
-/// - Response 501 (`ErrorResponse`): The stack is too large for a revision.
+/// - Response 501 (`ErrorResponse`): The stack is too large for a revision. A dry run without `Atomic` says so in `Unrecorded`.
 pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     services::accept_risks(&mut call)?;
     let params = Params {
@@ -138,10 +140,10 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
     let (api, timeout) = (&call.api, timeout(&request)?);
     let (_, before) = stacks::find(api, name).await?;
     let before = BTreeMap::from_iter(before.iter().map(|it| (&it.spec.name, &**it)));
-    let mut all = Vec::new();
+    let (mut all, mut siblings) = (Vec::new(), pins::Siblings::default());
     for (one, body) in request.services.iter().zip(specs) {
         let old = before.get(&one.spec.name).filter(|_| one.version != 0);
-        let result = converted(api, params, old.copied(), (one, body)).await;
+        let result = converted(api, params, old.copied(), (one, body), &mut siblings).await;
         all.push(result.map_err(|error| ApiError {
             message: format!(
                 "service {}: {}",
@@ -203,9 +205,10 @@ async fn dry_run(
         services: Option::from_iter(services).unwrap_or_default(),
         warnings: plan.notes,
         open_exit: plan.open_exit,
+        unrecorded: plan.unrecorded,
         ..Default::default()
     };
-    if predicts_losses {
+    if predicts_losses && answer.unrecorded.is_none() {
         let query = Query::WorseAfter(Arc::clone(&api.actor), Box::new(write));
         match super::what_if::ask(api, query).await {
             Ok(worse) => answer.worse = worse,
@@ -225,6 +228,7 @@ async fn outcome(
     all: Vec<Converted<'_>>,
 ) -> Result<sent::StackDeployResponse, ApiError> {
     let (stack, after) = stacks::find(api, name).await?;
+    let by_name = BTreeMap::from_iter(after.iter().map(|it| (&it.spec.name, it)));
     let mut answer = sent::StackDeployResponse {
         revision: convert::stack::recorded(&stack, last),
         ..Default::default()
@@ -238,7 +242,7 @@ async fn outcome(
     } in all
     {
         warnings.extend(note.as_ref().map(|it| it.message.clone()));
-        let service = after.iter().find(|it| it.spec.name == new.spec.name);
+        let service = by_name.get(&new.spec.name);
         if let Some(service) = service {
             let old = old.map(|it| &*it.spec);
             warnings.extend(service_update::warnings_after(api, &service.id, old, &new.spec).await);

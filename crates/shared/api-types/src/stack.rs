@@ -250,6 +250,8 @@ go_json! {
         warnings: Vec<String> = "Warnings" omitempty,
         /// In a dry run, why the stack would not have output commit, or an empty text.
         open_exit: Option<String> = "OpenExit" omitempty,
+        /// In a dry run, why the stack is too large for a revision. The plans are then those of writing each service alone.
+        unrecorded: Option<String> = "Unrecorded" omitempty,
         /// Only with `whatIf`: the effects of losing a host that the deploy adds or worsens.
         worse: Option<crate::what_if::WhatIf> = "Worse" omitempty,
     }

@@ -29,6 +29,8 @@ pub struct WritePlan {
     pub service: String,
     /// For a deploy, why the stack would not have output commit, or an empty text. A leader of 0.7.0 does not say.
     pub open_exit: Option<String>,
+    /// For a deploy, why it would get no revision. The plan is then that of writing its services one by one.
+    pub unrecorded: Option<String>,
 }
 
 /// A task that would start or stop.

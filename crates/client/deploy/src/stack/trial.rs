@@ -57,6 +57,10 @@ async fn try_services(
     after: Option<u64>,
 ) -> Result<(Vec<Outcome>, Whole)> {
     let mut whole = Whole::default();
+    let check_orphans = || match args.prune {
+        true => Ok(()),
+        false => stack::ensure_no_orphan_is_joined(plan, &survey.found).map_err(invalid),
+    };
     if let Some(after) = after.filter(|_| args.dry_run || !steps.is_empty())
         && let Some(answer) = write::try_whole(session, args, (survey, plan), steps, after).await?
     {
@@ -64,13 +68,14 @@ async fn try_services(
         whole.open_exit = answer.open_exit;
         let plans = Vec::from_iter(answer.services.into_iter().filter_map(|it| it.plan));
         if plans.len() == steps.len() {
+            if answer.unrecorded.is_some() {
+                check_orphans()?;
+            }
             return Ok((plans, whole));
         }
     }
     // The stack is too large for one request, or the leader runs 0.7.0.
-    if !args.prune {
-        stack::ensure_no_orphan_is_joined(plan, &survey.found).map_err(invalid)?;
-    }
+    check_orphans()?;
     let mut plans = Vec::new();
     for step in steps {
         let spec = step.trial_alone(&survey.found);

@@ -171,7 +171,7 @@ pub(super) async fn services(
     Ok(revision)
 }
 
-/// Tries these steps together. Returns `None` if the stack is too large for that.
+/// Tries these steps together. Returns `None` if they are too large for one request.
 pub(super) async fn try_whole(
     session: &Session,
     args: &DeployArgs,
@@ -185,15 +185,14 @@ pub(super) async fn try_whole(
         service.if_changed = step.action == Action::Keep;
     }
     let query = [DRY_RUN, ("whatIf", if args.dry_run { "1" } else { "0" })];
-    match post(session, args, &request, &query).await? {
-        Sent::Accepted(answer) => Ok(Some(answer)),
-        Sent::TooLarge(why) => {
-            if args.dry_run {
-                warn_of_history(session, &why);
-            }
-            Ok(None)
-        }
+    let (unrecorded, answer) = match post(session, args, &request, &query).await? {
+        Sent::Accepted(answer) => (answer.unrecorded.clone(), Some(answer)),
+        Sent::TooLarge(why) => (Some(why), None),
+    };
+    if let Some(why) = unrecorded.filter(|_| args.dry_run) {
+        warn_of_history(session, &why);
     }
+    Ok(answer)
 }
 
 fn request<'a>(

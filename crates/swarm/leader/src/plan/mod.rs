@@ -75,8 +75,8 @@ pub fn plan_as(
         grant,
         check_key,
     };
-    let (changes, _) =
-        requests::predict(&mut context, write, &actor.risks()).map_err(|Rejected(e)| e)?;
+    let predicted = requests::stacks::predict_any_size(&mut context, write, &actor.risks());
+    let (changes, unrecorded) = predicted.map_err(|Rejected(e)| e)?;
     if matches!(subject, Subject::NoTask) {
         let mut plan = WritePlan::default();
         if is_reviewed
@@ -149,6 +149,7 @@ pub fn plan_as(
     if matches!(subject, Subject::Deploy(_)) {
         plan.parts = parts::of(&plan, notes, &own, (&before, &state));
         plan.open_exit = stack.map(|it| state.open_exit(&it).unwrap_or_default());
+        plan.unrecorded = unrecorded;
     } else {
         plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
     }

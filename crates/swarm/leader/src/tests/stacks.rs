@@ -407,6 +407,41 @@ fn ten_revisions_of_a_hundred_services_are_small_and_a_huge_one_is_refused() {
 }
 
 #[test]
+fn a_deploy_that_is_too_large_for_a_revision_is_predicted_as_its_single_writes() {
+    let mut h = start();
+    let published = |name: &str| publishing(app(name, "v1"));
+    deploy(&mut h, &[published("old"), app("kept", "v1")], &[]);
+    let mut specs = Vec::from_iter((0..500).map(|n| ServiceSpec {
+        mode: Mode::Replicated { replicas: Some(0) },
+        ..app(&n.to_string(), "v1")
+    }));
+    specs.extend([app("kept", "v2"), published("new")]);
+    let predict = |specs: &[ServiceSpec], remove: &[&str], timeout| {
+        let write = deployment(&h, specs, remove, timeout);
+        crate::plan(h.store.clone(), h.now, &Limits::default(), write)
+    };
+    let plan = predict(&specs, &["old"], None).unwrap();
+    assert!(plan.unrecorded.unwrap().contains("too large"));
+    let counts = |it: &model::plan::WritePlan| (it.replace.len(), it.start.len());
+    assert_eq!(plan.parts.len(), 502);
+    let tasks = specs[500].replicas() as usize;
+    assert_eq!(counts(&plan.parts[500]), (tasks, 0));
+    assert_eq!(counts(&plan.parts[501]), (0, tasks));
+    let small = predict(&specs[500..], &["old"], None).unwrap();
+    assert_eq!(small.unrecorded, None);
+
+    let refusal = |specs: &[_], remove: &[_], timeout| {
+        predict(specs, remove, timeout).unwrap_err().to_string()
+    };
+    assert!(refusal(&specs, &[], None).contains("service shop_new: port '8100'"));
+    assert!(refusal(&specs, &["old"], Some(LONG)).contains("too large"));
+    specs.push(published("second"));
+    assert!(refusal(&specs, &["old"], None).contains("service shop_second: port '8100'"));
+    specs[0].labels = Default::default();
+    assert!(refusal(&specs, &["old"], None).contains("needs the label"));
+}
+
+#[test]
 fn the_image_of_a_pruned_service_is_kept_until_the_last_service_goes() {
     use crate::images::{Directory, Holdings};
     let mut h = start();

@@ -146,7 +146,7 @@ messages! {
     Wait = pb::BackupWait { volume, reason, behind }
     FoundNode = pb::FoundNode { node: Required("a node"), leader, reachable }
     HeldImage = pb::HeldImage { name, id, is_pinned, is_current, services, nodes }
-    WritePlan = pb::Plan { version, start, stop, replace, unplaced, unchanged, notes, fails, parts, service, open_exit }
+    WritePlan = pb::Plan { version, start, stop, replace, unplaced, unchanged, notes, fails, parts, service, open_exit, unrecorded }
     PlannedTask = pb::PlannedTask { service, service_name, slot: Required("the slot of a planned task"), task, node }
     PlannedReplacement = pb::PlannedReplacement { old: Required("the old task of a replacement"), new_node }
     Unplaced = pb::Unplaced { service_name, slot: Required("the slot of a task without a node"), reason }

@@ -493,6 +493,7 @@ fn plan() -> BoxedStrategy<WritePlan> {
                 unchanged,
                 service: notes.concat(),
                 open_exit: notes.first().cloned(),
+                unrecorded: notes.last().cloned(),
                 parts: Vec::from_iter(fails.then(WritePlan::default)),
                 notes,
                 fails,

@@ -39,6 +39,15 @@ pub(super) fn about(name: &str, Rejected(mut error): Rejected) -> Rejected {
 impl<'a, 'b> Draft<'a, 'b> {
     pub(super) fn new(context: &'a mut RequestContext<'b>, name: &'a str) -> Self {
         let state = context.view.without_tasks();
+        Draft::with_state(context, name, state)
+    }
+
+    /// `state` is a copy of the context's view.
+    pub(super) fn with_state(
+        context: &'a mut RequestContext<'b>,
+        name: &'a str,
+        state: Store,
+    ) -> Self {
         Draft {
             context,
             name,
@@ -111,7 +120,8 @@ impl<'a, 'b> Draft<'a, 'b> {
             check_key: self.context.check_key,
         })?;
         self.apply(changes.clone())?;
-        if let Some(Change::UpdateService { id, .. }) = changes.last()
+        let is_update = |it: &&Change| matches!(it, Change::UpdateService { .. });
+        if let Some(Change::UpdateService { id, .. }) = changes.iter().rfind(is_update)
             && self
                 .state
                 .service(id)

@@ -72,6 +72,11 @@ pub(in crate::requests) fn ensure_stays_whole(
     for (id, spec) in written.iter().filter_map(|(id, spec)| Some((id, (*spec)?))) {
         ensure_service_stays_whole(view, id, spec)?;
     }
+    let mut volumes =
+        (written.iter()).flat_map(|(id, spec)| spec.iter().flat_map(|it| it.local_volumes(id)));
+    if !volumes.any(|it| view.claim(&it.name).is_some()) {
+        return Ok(());
+    }
     for name in BTreeSet::from_iter(written.iter().filter_map(|it| stack::sharing_host(it.1?))) {
         let mut specs = BTreeMap::from_iter(
             view.services_sharing_host(name)

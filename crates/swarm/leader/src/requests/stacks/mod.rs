@@ -5,10 +5,12 @@ mod hosts;
 mod restore;
 mod switch;
 mod undo;
+mod unrecorded;
 
 pub(super) use hosts::ensure_stays_whole;
 pub(super) use restore::ensure_stays_stopped;
 pub(crate) use undo::undo;
+pub(crate) use unrecorded::predict_any_size;
 
 use super::{Planned, Rejected, RequestContext, invalid, precondition, services};
 use draft::{Draft, about};
@@ -182,9 +184,6 @@ fn check_plan(name: &str, plan: &StackDeploy) -> Result<(), Rejected> {
         return invalid("the timeout of an atomic deploy must be between 1s and 24h");
     }
     check_name(name)?;
-    if plan.services.len() > MAX_SERVICES {
-        return too_large(name);
-    }
     let specs = || plan.services.iter().map(|it| &it.spec);
     if let Some(spec) = specs().find(|it| stack::of(&it.labels) != Some(name)) {
         return invalid(format!(
@@ -198,6 +197,7 @@ fn check_plan(name: &str, plan: &StackDeploy) -> Result<(), Rejected> {
             "service {} is in the deploy twice: send it once",
             spec.name
         )),
+        None if plan.services.len() > MAX_SERVICES => too_large(name),
         None => Ok(()),
     }
 }
