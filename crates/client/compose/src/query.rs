@@ -44,11 +44,12 @@ impl Project {
         }
     }
 
-    /// Whether any service waits for this one to complete. Disabled services count, so that profiles do not affect it.
-    pub fn is_awaited(&self, name: &str) -> bool {
+    /// The services for whose completion another waits. Disabled services count, so that profiles do not affect it.
+    pub fn awaited(&self) -> impl Iterator<Item = &str> {
         let all = self.services.values().chain(self.disabled.values());
-        let mut needs = all.filter_map(|other| other.depends_on.get(name));
-        needs.any(|it| it.condition == Condition::Completed)
+        let needs = all.flat_map(|other| &other.depends_on);
+        let completed = needs.filter(|(_, it)| it.condition == Condition::Completed);
+        completed.map(|(name, _)| name.as_str())
     }
 
     /// Disables all services except these and, optionally, their dependencies. Does nothing if `names` is empty.

@@ -21,6 +21,8 @@ pub(crate) struct Indexes {
     pub(crate) global: BTreeSet<ServiceId>,
     /// Services that wait for their dependencies.
     pub(crate) waiting: BTreeSet<ServiceId>,
+    /// The services by their stack, without one-off jobs.
+    pub(crate) in_stack: BTreeMap<String, BTreeSet<ServiceId>>,
     /// The services that [share a host](model::stack::sharing_host), by their stack.
     pub(crate) sharing_host: BTreeMap<String, BTreeSet<ServiceId>>,
     /// Secrets and configs by lower-case name.
@@ -132,6 +134,20 @@ fn age(task: &Task) -> (u64, &TaskId) {
 }
 
 impl Indexes {
+    /// The indexes by stack that list a service with this spec, each with its key.
+    fn by_stack<'a>(
+        &'a mut self,
+        spec: &'a model::ServiceSpec,
+    ) -> impl Iterator<Item = (&'a mut BTreeMap<String, BTreeSet<ServiceId>>, &'a str)> {
+        let stack = model::stack::of(&spec.labels).filter(|_| !spec.is_one_off_job());
+        let all = [
+            (&mut self.in_stack, stack),
+            (&mut self.sharing_host, model::stack::sharing_host(spec)),
+        ];
+        all.into_iter()
+            .filter_map(|(index, key)| Some((index, key?)))
+    }
+
     pub(crate) fn network_changed(&mut self, old: Option<&Network>, new: Option<&Network>) {
         if let Some(old) = old {
             self.network_names.remove(&old.spec.name);
@@ -183,12 +199,13 @@ impl Indexes {
             }
             self.global.remove(&old.id);
             self.waiting.remove(&old.id);
-            if let Some(stack) = model::stack::sharing_host(&old.spec)
-                && let Some(members) = self.sharing_host.get_mut(stack)
-                && members.remove(&old.id)
-                && members.is_empty()
-            {
-                self.sharing_host.remove(stack);
+            for (index, stack) in self.by_stack(&old.spec) {
+                if let Some(members) = index.get_mut(stack)
+                    && members.remove(&old.id)
+                    && members.is_empty()
+                {
+                    index.remove(stack);
+                }
             }
             let specs = old.specs_in_use();
             for id in specs.flat_map(|spec| secrets_and_configs_of(spec)) {
@@ -211,8 +228,8 @@ impl Indexes {
             if new.dependency_wait.is_some() {
                 self.waiting.insert(new.id.clone());
             }
-            if let Some(stack) = model::stack::sharing_host(&new.spec) {
-                let members = self.sharing_host.entry(stack.into()).or_default();
+            for (index, stack) in self.by_stack(&new.spec) {
+                let members = index.entry(stack.into()).or_default();
                 members.insert(new.id.clone());
             }
             if new.spec.mode.is_global() {

@@ -18,8 +18,8 @@ pub(crate) fn is_behind(service: &Service, spec: &ServiceSpec) -> bool {
 
 impl Tables {
     pub(crate) fn services_in<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Service>> {
-        let all = self.services.values();
-        all.filter(move |it| stack::of(&it.spec.labels) == Some(name) && !it.spec.is_one_off_job())
+        let ids = self.indexes.in_stack.get(name).into_iter().flatten();
+        ids.filter_map(|id| self.services.get(id))
     }
 }
 

@@ -191,7 +191,7 @@ pub struct UpPlan {
 
 /// Whether a service is expected to exit.
 pub fn is_one_shot(project: &Project, name: &str) -> bool {
-    project.is_awaited(name)
+    project.awaited().any(|it| it == name)
         || project
             .services
             .get(name)

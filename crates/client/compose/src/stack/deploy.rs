@@ -15,8 +15,8 @@ const CPU_PERIOD: i64 = 100_000;
 /// A spec without name, container, networks and ports.
 pub(super) fn convert(
     project: &Project,
-    name: &str,
     service: &Service,
+    is_awaited: bool,
     remarks: &mut Remarks,
 ) -> Result<ServiceSpec, Error> {
     let Deploy {
@@ -30,7 +30,6 @@ pub(super) fn convert(
         placement,
         endpoint_mode,
     } = service.deploy.clone();
-    let is_awaited = project.is_awaited(name);
     let schedule = super::schedule::read(service, remarks)?;
     if is_awaited {
         let why = "another service waits for this one to complete, but a deploy does not run it";

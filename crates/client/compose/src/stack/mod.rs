@@ -64,10 +64,11 @@ pub fn convert(
             "there is no service to deploy: the files have none, or profiles disable all",
         ));
     }
+    let relations = service::Relations::of(project);
     let services = project
         .in_order()
         .into_iter()
-        .map(|name| service::convert(project, name, files, warnings));
+        .map(|name| service::convert(project, &relations, name, files, warnings));
     Ok(Stack {
         name: project.name.clone(),
         services: services.collect::<Result<_, _>>()?,

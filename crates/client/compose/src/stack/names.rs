@@ -11,9 +11,9 @@ use super::{NAMESPACE, compare};
 use crate::{Project, Remarks, Service, Warning};
 
 /// The key that gives a name, the service that has the key, the name, and the service that it stands for.
-type Implied<'a> = (&'static str, &'a str, &'a str, &'a str);
+pub(super) type Implied<'a> = (&'static str, &'a str, &'a str, &'a str);
 
-fn all_implied(project: &Project) -> impl Iterator<Item = Implied<'_>> {
+pub(super) fn all_implied(project: &Project) -> impl Iterator<Item = Implied<'_>> {
     project.services.iter().flat_map(|(name, service)| {
         let name = name.as_str();
         let own = [(
@@ -44,21 +44,23 @@ pub(super) fn is_private(project: &Project, key: &str) -> bool {
     (project.networks.get(key)).is_some_and(|it| !it.external && it.name.starts_with(&prefix))
 }
 
-/// The implied names of the service `name`. Warns of those that it does not get.
+/// The implied names of the service `name`, among `all` of its project. Warns of those that it does not get.
 pub(super) fn implied(
-    project: &Project,
+    (project, all): (&Project, &[Implied<'_>]),
     name: &str,
     service: &Service,
     warnings: &mut Vec<Warning>,
 ) -> Vec<String> {
     let mut names = BTreeSet::new();
-    for (key, author, alias, _) in all_implied(project).filter(|it| it.3 == name) {
+    for (key, author, alias, _) in all.iter().copied().filter(|it| it.3 == name) {
         if has_name(project, name, service, alias) {
             continue;
         }
         let mut others = project.services.iter().filter(|it| it.0 != name);
         let is_taken = others.any(|(other, it)| has_name(project, other, it, alias))
-            || all_implied(project).any(|it| it.3 != name && it.2.eq_ignore_ascii_case(alias));
+            || all
+                .iter()
+                .any(|it| it.3 != name && it.2.eq_ignore_ascii_case(alias));
         let why = if is_taken {
             "the name also stands for another service"
         } else if service.networks.keys().any(|it| is_private(project, it)) {

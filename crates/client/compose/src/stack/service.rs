@@ -23,14 +23,30 @@ pub fn host_wait(text: &str) -> Result<i64, String> {
     }
 }
 
+/// What the services of a project say about each other.
+pub(super) struct Relations<'a> {
+    implied: Vec<super::names::Implied<'a>>,
+    awaited: std::collections::BTreeSet<&'a str>,
+}
+
+impl Relations<'_> {
+    pub(super) fn of(project: &Project) -> Relations<'_> {
+        Relations {
+            implied: super::names::all_implied(project).collect(),
+            awaited: project.awaited().collect(),
+        }
+    }
+}
+
 pub(super) fn convert(
     project: &Project,
+    relations: &Relations<'_>,
     name: &str,
     files: &dyn Files,
     warnings: &mut Vec<Warning>,
 ) -> Result<ServiceSpec, Error> {
     let service = project.service(name)?;
-    let implied = super::names::implied(project, name, service, warnings);
+    let implied = super::names::implied((project, &relations.implied), name, service, warnings);
     let remarks = &mut Remarks::new(format!("services.{name}"), warnings);
     #[rustfmt::skip]
     let Service {
@@ -87,7 +103,7 @@ pub(super) fn convert(
     let (capability_add, capability_drop) = container::capabilities(&cap_add, &cap_drop);
     let mut env = crate::containers::variables(&environment);
     env.sort();
-    let mut spec = deploy::convert(project, name, service, remarks)?;
+    let mut spec = deploy::convert(project, service, relations.awaited.contains(name), remarks)?;
     spec.name = full_name(project, name);
     spec.labels.insert(IMAGE.to_owned(), image.clone());
     crate::routes::rename_secrets(&mut spec.labels, |name| {

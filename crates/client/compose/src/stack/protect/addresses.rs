@@ -9,6 +9,10 @@ use crate::{Service, Warning};
 
 /// Looks for them in the services' settings, secrets and configs.
 pub(super) fn check_file(work: &mut Work<'_>, stack: &Stack) {
+    let mut attachments = (work.project.services.values()).flat_map(|it| it.networks.values());
+    if attachments.all(|it| it.ipv4_address.is_empty() && it.ipv6_address.is_empty()) {
+        return;
+    }
     for (user, service) in &work.project.services {
         let (place, texts) = (format!("service {user}"), settings(service));
         refuse(work, &place, &texts, |key| {
