@@ -18,6 +18,7 @@ mod packet_queue;
 mod probe;
 mod reserve;
 mod return_route;
+pub(crate) mod socket_counts;
 mod stacked;
 pub(crate) mod sysctl;
 mod tcp;

@@ -32,7 +32,7 @@ impl TaskSockets {
     /// When the kernel cannot be queried.
     pub fn requests(self, routed: &BTreeSet<SocketAddr>) -> Result<RunningRequests, KernelError> {
         let ports = self.listening()?;
-        let all = self.0.transfers(&ports)?.into_iter();
+        let all = self.tcp.transfers(&ports)?.into_iter();
         let running = all.filter_map(|(connection, transfer)| {
             let request = Request::on(transfer, routed.contains(&connection.local))?;
             Some((connection, request))
@@ -52,7 +52,7 @@ impl RunningRequests {
     /// When the kernel cannot be queried.
     pub fn have_ended(&mut self) -> Result<bool, KernelError> {
         if !self.running.is_empty() {
-            let all = self.sockets.0.transfers(&self.ports)?;
+            let all = self.sockets.tcp.transfers(&self.ports)?;
             self.running
                 .retain(|connection, it| all.get(connection).is_some_and(|now| it.goes_on(*now)));
         }

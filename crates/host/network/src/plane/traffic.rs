@@ -1,9 +1,12 @@
 //! Waits until a container's server accepts connections, or until it has no requests in progress.
 
 use super::{DataPlane, PlaneError};
+use crate::kernel::KernelContext;
+use crate::kernel::socket_counts::SocketCounts;
 use crate::kernel::{KernelError, Tcp};
 use model::TaskId;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// The polling interval: the kernel sends no notification when a process listens or has replied. The interval grows,
@@ -13,17 +16,52 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(50);
 /// The time within which the last clients routed to a container arrive. On a busy host, packets wait for the CPU.
 const IN_FLIGHT: Duration = Duration::from_millis(100);
 
+/// How long a list of ports is reused while the number of sockets stays the same. One may close as another opens.
+const LIST_LASTS: Duration = Duration::from_secs(3);
+
 /// The TCP sockets of a container. This keeps its network namespace open.
 #[derive(Debug)]
-pub struct TaskSockets(pub(super) Tcp);
+pub struct TaskSockets {
+    pub(super) tcp: Tcp,
+    counts: SocketCounts,
+    last: Mutex<Option<Listed>>,
+}
+
+/// A list of the ports, with the numbers of sockets before it.
+#[derive(Debug)]
+struct Listed {
+    at: Instant,
+    counts: [u32; 2],
+    ports: BTreeSet<u16>,
+}
 
 impl TaskSockets {
+    /// For the calling thread's namespace.
+    fn here() -> std::io::Result<TaskSockets> {
+        Ok(TaskSockets {
+            tcp: Tcp::here()?,
+            counts: SocketCounts::here(),
+            last: Mutex::default(),
+        })
+    }
+
     /// The ports on which the container listens, other than only for itself.
     ///
     /// # Errors
     /// When the kernel cannot be queried.
     pub fn listening(&self) -> Result<BTreeSet<u16>, KernelError> {
-        self.0.listening_for_others()
+        let (mut last, counts) = (isolation::lock(&self.last), self.counts.read());
+        let is_current = |it: &&Listed| Some(it.counts) == counts && it.at.elapsed() < LIST_LASTS;
+        if let Some(listed) = last.as_ref().filter(is_current) {
+            return Ok(listed.ports.clone());
+        }
+        let (at, ports) = (Instant::now(), self.tcp.listening_for_others()?);
+        *last = counts.map(|counts| Listed {
+            at,
+            counts,
+            ports: ports.clone(),
+        });
+        Ok(ports)
     }
 
     /// For each of these ports, the number of connections from others that are open or have just ended.
@@ -31,7 +69,7 @@ impl TaskSockets {
     /// # Errors
     /// When the kernel cannot be queried.
     pub fn clients(&self, ports: &BTreeSet<u16>) -> Result<BTreeMap<u16, u64>, KernelError> {
-        self.0.clients(ports)
+        self.tcp.clients(ports)
     }
 }
 
@@ -42,10 +80,11 @@ impl DataPlane {
     /// When the kernel cannot be queried.
     pub async fn sockets(&self, task: &TaskId) -> Result<Option<TaskSockets>, KernelError> {
         let namespace = self.0.state.lock().await.reachable_namespace(task);
-        match namespace {
-            Some(namespace) => Ok(Some(TaskSockets(Tcp::of(&namespace).await?))),
-            None => Ok(None),
-        }
+        let Some(namespace) = namespace else {
+            return Ok(None);
+        };
+        let opened = namespace.run(TaskSockets::here).await?;
+        (opened.map(Some)).tried(|| "list the connections of a container".to_owned())
     }
 
     /// Waits until a container listens on all of these TCP ports. Returns immediately if it is not attached.
@@ -98,5 +137,28 @@ impl DataPlane {
             tokio::time::sleep(pauses.next_pause()).await;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+
+    #[test]
+    fn a_new_listener_is_seen_at_once_and_one_that_replaces_another_soon() {
+        // The test has its own thread.
+        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("run this test as root");
+        let sockets = TaskSockets::here().unwrap();
+        let ports = || Vec::from_iter(sockets.listening().unwrap());
+        assert!(ports().is_empty());
+        let first = TcpListener::bind("0.0.0.0:80").unwrap();
+        assert_eq!(ports(), [80]);
+        let _second = TcpListener::bind("[::]:81").unwrap();
+        assert_eq!(ports(), [80, 81]);
+        drop(first);
+        let _third = TcpListener::bind("0.0.0.0:82").unwrap();
+        isolation::lock(&sockets.last).as_mut().unwrap().at -= LIST_LASTS;
+        assert_eq!(ports(), [81, 82]);
     }
 }
