@@ -13,6 +13,9 @@ use http::{Response, StatusCode};
 use model::Timestamp;
 use model::logs::{LogMessage, LogOptions, LogSelector};
 
+/// The most lines that are sent together, if they are ready. Each chunk costs both ends more than a line does.
+const LINES_PER_CHUNK: usize = 64;
+
 pub(crate) async fn of_service(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let service = services::find(&call.api, id).await?;
     let selector = LogSelector {
@@ -41,15 +44,14 @@ async fn stream(
     let details = call.query.flag("details");
     let timestamps = call.query.flag("timestamps");
     let messages = call.api.swarm.logs(selector, options).await?;
-    let frames = messages.map(move |message| {
-        Ok(match message {
-            Ok(message) if is_terminal => line(&message, details, timestamps),
-            Ok(message) => frame::frame(message.stream, &line(&message, details, timestamps)),
-            Err(notice) if is_terminal => format!("{notice}\n").into(),
-            Err(notice) => frame::system_error(&format!("{notice}\n")),
-        })
+    let frames = messages.map(move |message| match message {
+        Ok(message) if is_terminal => line(&message, details, timestamps),
+        Ok(message) => frame::frame(message.stream, &line(&message, details, timestamps)),
+        Err(notice) if is_terminal => format!("{notice}\n").into(),
+        Err(notice) => frame::system_error(&format!("{notice}\n")),
     });
-    Ok(body::stream(content_type(&call, is_terminal), frames))
+    let chunks = (frames.ready_chunks(LINES_PER_CHUNK)).map(|it| Ok(it.concat().into()));
+    Ok(body::stream(content_type(&call, is_terminal), chunks))
 }
 
 pub(super) fn content_type(call: &Call, is_terminal: bool) -> &'static str {

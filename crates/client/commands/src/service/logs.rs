@@ -178,7 +178,7 @@ pub(super) async fn open(session: &Session, target: &Target, args: &LogFlags) ->
         names: TaskNames {
             resolver,
             width: target.width,
-            known: BTreeMap::new(),
+            heads: BTreeMap::new(),
             replicas: BTreeMap::new(),
         },
     })
@@ -231,19 +231,34 @@ impl Log {
             Some(bytes) => bytes,
             None => return self.end().map(|()| false),
         };
-        for frame in self.decoder.push(&bytes)? {
-            check(&frame)?;
-            let text = if args.raw {
-                frame.bytes
-            } else {
-                line(session, &mut self.names, &frame.bytes, args).await?
-            };
-            match frame.stream {
+        let frames = self.decoder.push(&bytes)?;
+        for run in frames.chunk_by(|a, b| a.stream == b.stream) {
+            let mut text = Vec::new();
+            let appended = self.append(session, run, args, &mut text).await;
+            match run[0].stream {
                 Stream::Err => session.console.write_err(&text)?,
                 _ => session.console.write(&text)?,
             }
+            appended?;
         }
         Ok(true)
+    }
+
+    async fn append(
+        &mut self,
+        session: &Session,
+        frames: &[Frame],
+        args: &LogFlags,
+        text: &mut Vec<u8>,
+    ) -> Result<()> {
+        for frame in frames {
+            check(frame)?;
+            match args.raw {
+                true => text.extend_from_slice(&frame.bytes),
+                false => text.extend(line(session, &mut self.names, &frame.bytes, args).await?),
+            }
+        }
+        Ok(())
     }
 
     fn end(&self) -> Result<()> {
@@ -322,42 +337,40 @@ fn check(frame: &Frame) -> Result<()> {
 
 /// Splits a line with details into the ID of its task and its text.
 pub(super) fn task_and_text(bytes: &[u8]) -> Option<(String, &[u8])> {
-    let mut line = parse(bytes, false)?;
-    Some((line.details.remove("com.docker.swarm.task.id")?, line.text))
+    let line = parse(bytes, false)?;
+    let task = details(line.details)?.remove("com.docker.swarm.task.id")?;
+    Some((task, line.text))
 }
 
 /// A log line, split into its timestamp, details and text.
 #[derive(Debug, PartialEq)]
 struct Line<'a> {
     timestamp: Option<&'a [u8]>,
-    details: BTreeMap<String, String>,
+    details: &'a [u8],
     text: &'a [u8],
 }
 
-/// `[timestamp ]key=value,key=value text`
+/// `[timestamp ]details text`
 fn parse(bytes: &[u8], timestamps: bool) -> Option<Line<'_>> {
-    let cut = |bytes: &'_ [u8]| bytes.iter().position(|byte| *byte == b' ');
-    let (timestamp, rest) = if timestamps {
-        let blank = cut(bytes)?;
-        (Some(&bytes[..blank]), &bytes[blank + 1..])
-    } else {
-        (None, bytes)
-    };
-    let blank = cut(rest)?;
-    let details = String::from_utf8_lossy(&rest[..blank]);
-    let details = details
-        .split(',')
-        .filter(|pair| !pair.is_empty())
-        .map(|pair| {
-            pair.split_once('=')
-                .map(|(key, value)| (unescape_query(key), unescape_query(value)))
-        })
-        .collect::<Option<_>>()?;
+    let mut parts = bytes.splitn(2 + usize::from(timestamps), |byte| *byte == b' ');
     Some(Line {
-        timestamp,
-        details,
-        text: &rest[blank + 1..],
+        timestamp: timestamps.then(|| parts.next()).flatten(),
+        details: parts.next()?,
+        text: parts.next()?,
     })
+}
+
+/// `key=value,key=value`
+fn details(bytes: &[u8]) -> Option<BTreeMap<String, String>> {
+    let text = String::from_utf8_lossy(bytes);
+    let pairs = text.split(',').filter(|pair| !pair.is_empty());
+    let unescape = |(key, value)| (unescape_query(key), unescape_query(value));
+    pairs.map(|it| it.split_once('=').map(unescape)).collect()
+}
+
+fn invalid_context(bytes: &[u8]) -> Error {
+    let text = String::from_utf8_lossy(bytes);
+    Error::Transport(format!("invalid context in log message: {text}"))
 }
 
 async fn line(
@@ -366,45 +379,49 @@ async fn line(
     bytes: &[u8],
     args: &LogFlags,
 ) -> Result<Vec<u8>> {
-    let mut line = parse(bytes, args.timestamps).ok_or_else(|| {
-        Error::Transport(format!(
-            "invalid context in log message: {}",
-            String::from_utf8_lossy(bytes)
-        ))
-    })?;
+    let line = parse(bytes, args.timestamps).ok_or_else(|| invalid_context(bytes))?;
+    if !names.heads.contains_key(line.details) {
+        let details = details(line.details).ok_or_else(|| invalid_context(bytes))?;
+        let head = head(session, names, details, args).await?;
+        names.heads.insert(line.details.to_vec(), head);
+    }
+    let time = line.timestamp.map_or([&[][..]; 2], |it| [it, b" "]);
+    Ok([
+        time[0],
+        time[1],
+        names.heads[line.details].as_bytes(),
+        line.text,
+    ]
+    .concat())
+}
+
+/// What stands between the time and the text of each line with these details.
+async fn head(
+    session: &Session,
+    names: &mut TaskNames,
+    mut details: BTreeMap<String, String>,
+    args: &LogFlags,
+) -> Result<String> {
     let mut take = |name: &str| {
-        line.details
+        details
             .remove(&format!("com.docker.swarm.{name}.id"))
             .ok_or_else(|| Error::Transport(format!("missing {name} id in details")))
     };
     let (node, service, task) = (take("node")?, take("service")?, take("task")?);
     let prefix = names.prefix(session, &node, &service, &task, args).await?;
-    let mut out = Vec::new();
-    if let Some(timestamp) = line.timestamp {
-        out.extend_from_slice(timestamp);
-        out.push(b' ');
-    }
-    out.extend_from_slice(prefix.as_bytes());
-    out.extend_from_slice(b"    | ");
-    if args.details {
-        let details: Vec<String> = line
-            .details
-            .iter()
-            .map(|(key, value)| format!("{key}={value}"))
-            .collect();
-        out.extend_from_slice(details.join(",").as_bytes());
-        out.push(b' ');
-    }
-    out.extend_from_slice(line.text);
-    Ok(out)
+    let pairs = Vec::from_iter(details.iter().map(|(key, value)| format!("{key}={value}")));
+    Ok(match args.details {
+        true => format!("{prefix}    | {} ", pairs.join(",")),
+        false => format!("{prefix}    | "),
+    })
 }
 
 struct TaskNames {
     resolver: Resolver,
     width: usize,
-    /// The prefixes by task ID.
-    known: BTreeMap<String, String>,
-    /// The slot of each of those tasks, or its node in a global service.
+    /// The results of [`head`], by the details that the daemon has sent.
+    heads: BTreeMap<Vec<u8>, String>,
+    /// The slot of each task, or its node in a global service.
     replicas: BTreeMap<String, String>,
 }
 
@@ -418,9 +435,6 @@ impl TaskNames {
         task: &str,
         args: &LogFlags,
     ) -> Result<String> {
-        if let Some(known) = self.known.get(task) {
-            return Ok(known.clone());
-        }
         let service = self.resolver.service(session, service).await?;
         let node = self.resolver.node(session, node).await?;
         let found: Result<Task> = session.client.get(&object("/tasks", task, "")?, &[]).await;
@@ -445,7 +459,6 @@ impl TaskNames {
         );
         let replica = if slot == "0" { node } else { slot };
         self.replicas.insert(task.to_owned(), replica);
-        self.known.insert(task.to_owned(), prefix.clone());
         Ok(prefix)
     }
 }
@@ -462,10 +475,10 @@ mod tests {
         )
         .unwrap();
         assert_eq!(line.timestamp, Some(&b"2026-11-21T10:00:00.000000000Z"[..]));
-        assert_eq!(line.details.get("b,c").unwrap(), "x y");
+        assert_eq!(details(line.details).unwrap()["b,c"], "x y");
         assert_eq!(line.text, b"hello world\n");
         assert_eq!(parse(b"a=1 \n", false).unwrap().text, b"\n");
-        assert!(parse(b"nothing", false).is_none() && parse(b"nothing here", false).is_none());
+        assert!(parse(b"nothing", false).is_none() && details(b"nothing").is_none());
     }
 
     #[test]
