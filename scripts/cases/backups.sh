@@ -1,6 +1,6 @@
 # Measures a volume's first backup, its second after 100 writes of 4 KiB, and its restore, beside restic on the same files.
 # The arguments default to 1000 MB and 20000 small files; /var/tmp needs five times the size. Starling's times include its
-# snapshot, and it reads all files that are younger than 5 minutes again: STARLING_SETTLE=310 waits that many seconds first.
+# snapshot, which copies the files that have changed recently: STARLING_SETTLE=N waits that many seconds first, by default 3.
 # Last, the writes are tracked, and it measures the CPU time of a backup after one line is appended to a small file.
 
 for size; do
@@ -29,7 +29,7 @@ for number in range(int(sys.argv[3])):
     with open(f"{number // 100}/{number}", "w") as small:
         small.write(os.urandom(2000).hex())
 PYTHON
-sleep "${STARLING_SETTLE:-0}"
+sleep "${STARLING_SETTLE:-3}"
 
 measure() { # STEP PROGRAM ARGUMENT...
     step=$1

@@ -23,6 +23,7 @@ from pathlib import Path
 
 STACKS, SERVICES, FILES, BACKUPS, LOG_LINES = 3, 100, 3000, 4, 50_000
 RUNS = 3
+SETTLE_SECONDS = 6
 # The largest file that is copied into the volume.
 MAX_BYTES = 4 << 20
 
@@ -161,6 +162,8 @@ def back_up(host: Host, scale: int) -> None:
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(source, copy)
     os.sync()
+    # Few files of a real volume have been written in the last seconds.
+    time.sleep(SETTLE_SECONDS)
     for note in [", first", ", second"]:
         host.command("starling", "volume backup create files", note, runs=1)
         host.command("restic", "backup volume/usr", note, runs=1)

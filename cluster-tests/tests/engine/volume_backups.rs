@@ -201,3 +201,29 @@ fn a_first_backup_that_cannot_be_read_back_does_not_count() -> Result<()> {
     ensure!(warnings.contains("cannot be restored"), "{warnings}");
     Ok(())
 }
+
+#[test]
+fn a_backup_has_the_cold_files_that_its_snapshot_leaves_out() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let host = cluster.host("m1");
+    // That command runs after the cold files were read, and before the snapshot.
+    let before = "cd /data; date +%s >>1; rm -f 2; [ ! -d old ] || mv old new";
+    let sums = format!("{IMAGE} sh -c 'cd /data; find . -type f | sort | xargs md5sum'");
+    sh(
+        host,
+        &format!(
+            "mkdir backups; echo correct horse battery | starling backup set $PWD/backups --passphrase-file -
+            starling run -d --name db -v data:/data -l 'starling.snapshot.before={before}' {IMAGE} sleep 1000000
+            starling exec db sh -c 'cd /data; mkdir old; for n in $(seq 300); do echo $n >$n; echo $n$n >old/$n; done; sleep 2.1'
+            for copy in first second; do
+                starling volume backup create data; starling volume backup restore data --as $copy
+                starling run --rm -v data:/data {sums} >expected; starling run --rm -v $copy:/data {sums} | cmp - expected
+            done"
+        ),
+    )?;
+    let log = std::fs::read_to_string(host.dir().join("daemon.log"))?;
+    let is_as_expected =
+        |line: &&str| line.contains("cold_files=598") || line.contains("reflinks=true");
+    ensure!(log.lines().filter(is_as_expected).count() == 2, "{log}");
+    Ok(())
+}

@@ -250,6 +250,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "notation",
             "model",
             "rooted",
+            "volume-copy",
             "volume-fs",
         ],
     ),

@@ -126,5 +126,5 @@ pub use volumes::{
     DiskWatches, ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot, StandbySource,
 };
 pub use volumes::{
-    IncomingCopy, MoveSource, PreparedSnapshot, RestoreTest, Snapshot, Transfer, Urgency,
+    IncomingCopy, MoveSource, PreparedSnapshot, RestoreTest, Snapshot, Stored, Transfer, Urgency,
 };

@@ -38,7 +38,7 @@ pub(crate) mod subpath;
 
 pub use mark::VolumeMark;
 pub(crate) use snapshot::Pauses;
-pub use snapshot::{PreparedSnapshot, RestoreTest, Snapshot};
+pub use snapshot::{PreparedSnapshot, RestoreTest, Snapshot, Stored};
 pub use standby::{
     IncomingCopy, MoveSource, ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot,
     StandbySource, Urgency,

@@ -15,6 +15,7 @@
 
 pub(crate) mod chunk;
 mod clone;
+pub mod cold;
 mod contained;
 mod directories;
 mod extents;
@@ -60,6 +61,8 @@ const PARTS: u64 = volume_fs::changes::BLOCK / BLOCK;
 const MAX_PASSES: usize = 5;
 /// After a pass that has copied fewer bytes than this, another pass would not noticeably shorten the last one.
 const FEW_BYTES: u64 = 4 << 20;
+/// Copying a file takes as long as copying this many bytes more.
+const BYTES_PER_FILE: u64 = 64 << 10;
 /// If reading a move's copy back from the disk takes longer than this, further passes fetch what was written meanwhile. That
 /// keeps the last pass short.
 pub const SHORT_READING: Duration = Duration::from_secs(1);

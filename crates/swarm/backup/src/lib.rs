@@ -25,7 +25,7 @@ pub use encryption::{Key, KeyError, Lock, needs_passphrase, recipients_in};
 pub use newest::{BackupFile, Chosen, choose};
 pub use opening::{check_shared, has_salt, open_destination, repositories};
 pub use passphrase::{NewPassphrase, has_former_salt};
-pub use repository_key::{RepositoryKey, file_id, repository_access};
+pub use repository_key::{RepositoryKey, file_digest, file_id, repository_access};
 pub use retention::file_name;
 pub use s3::S3Settings;
 pub use state::{STATE_ENDING, STATE_FOLDER, is_state, open_state, state_key};

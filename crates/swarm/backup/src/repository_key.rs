@@ -58,9 +58,16 @@ pub(crate) fn random<const N: usize>() -> Option<[u8; N]> {
     SystemRandom::new().fill(&mut bytes).ok().map(|()| bytes)
 }
 
-/// The name under which a repository stores these bytes. Without instructions for SHA, `ring` is twice as fast as `sha2`.
+/// The name under which a repository stores these bytes.
 pub fn file_id(content: &[u8]) -> String {
-    notation::text::hex(ring::digest::digest(&ring::digest::SHA256, content).as_ref())
+    notation::text::hex(&file_digest(content))
+}
+
+/// The bytes of [`file_id`]. Without instructions for SHA, `ring` is twice as fast as `sha2`.
+pub fn file_digest(content: &[u8]) -> [u8; 32] {
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(ring::digest::digest(&ring::digest::SHA256, content).as_ref());
+    bytes
 }
 
 /// Derives a key from a passphrase with scrypt. This blocks.

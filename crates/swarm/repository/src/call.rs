@@ -2,7 +2,8 @@
 
 use crate::protocol::{self, DATA, DATA_BYTES, GRACE, Input, MESSAGE, Message, Request, Work};
 use crate::{
-    Backup, Description, Error, File, Inventory, Made, OnProgress, Refreshed, Result, Source,
+    Backup, ColdFiles, Description, Error, File, Inventory, Made, OnProgress, Refreshed, Result,
+    Source,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -64,6 +65,7 @@ pub fn make_backup(
                 live,
                 partial,
                 shortcut,
+                cold,
                 max_shrink,
                 verify,
             } => {
@@ -72,9 +74,18 @@ pub fn make_backup(
                     live,
                     partial,
                     shortcut,
+                    has_cold_files: cold.is_some(),
                     max_shrink,
                 });
                 let (mut process, mut input) = Process::start(access, work, progress).await?;
+                if let Some((files, left_out)) = cold.as_deref() {
+                    let data = postcard::to_extend(left_out, files.encoded.to_vec());
+                    let data = data.map_err(Error::other)?;
+                    for part in data.chunks(DATA_BYTES).chain([&[][..]]) {
+                        // If this fails, the child has ended, which `next` reports.
+                        let _ = input.write_all(&protocol::frame(DATA, part)).await;
+                    }
+                }
                 if matches!(process.next().await?, Next::HasRead) {
                     verify.await.map_err(Error::other)?;
                     // If this fails, the child has ended, which `outcome` reports.
@@ -107,14 +118,42 @@ pub fn refresh(
     progress: OnProgress,
 ) -> BoxFuture<'static, Result<Refreshed>> {
     let work = Work::Refresh { server, live };
+    Box::pin(async move { run(access, work, None, progress).await.map(refreshed) })
+}
+
+/// Stores the cold files of a volume that the repository lacks, while its writers run. This makes no backup.
+///
+/// # Errors
+/// If anything cannot be stored. A file that cannot be read is left to the snapshot.
+pub fn store_cold_files(
+    access: Access,
+    live: std::path::PathBuf,
+    progress: OnProgress,
+) -> BoxFuture<'static, Result<(Refreshed, ColdFiles)>> {
     Box::pin(async move {
-        let found = run(access, work, None, progress).await?;
-        Ok(Refreshed {
-            cpu: found.cpu,
-            traffic: found.traffic,
-            ..found.refreshed
-        })
+        let work = Work::StoreColdFiles(live);
+        let (mut process, _input) = Process::start(access, work, progress).await?;
+        let mut data = Vec::new();
+        let found = loop {
+            match process.next().await? {
+                Next::Data(part) => data.extend_from_slice(&part),
+                Next::End(found) => break found,
+                Next::HasRead => return Err(Error::other(UNEXPECTED)),
+            }
+        };
+        let data = Bytes::from(data);
+        let (versions, rest) = postcard::take_from_bytes(&data).map_err(Error::other)?;
+        let encoded = data.slice_ref(rest);
+        Ok((refreshed(*found), ColdFiles { versions, encoded }))
     })
+}
+
+fn refreshed(found: Inventory) -> Refreshed {
+    Refreshed {
+        cpu: found.cpu,
+        traffic: found.traffic,
+        ..found.refreshed
+    }
 }
 
 /// Checks that the repository still has all data of the backup `id`, which is the last one of a served volume. Once in
@@ -528,6 +567,8 @@ fn spawn() -> io::Result<(Child, UnixStream)> {
     command.arg0("starling").args(ARGUMENTS).process_group(0);
     // Directories are stored with their times as text, so another time zone would store them all again.
     command.env("TZ", "UTC0").env("RAYON_NUM_THREADS", THREADS);
+    // rustic_core reports each blob that the repository lacks as an error, which would capture a backtrace.
+    command.env("RUST_LIB_BACKTRACE", "0");
     command.stdin(OwnedFd::from(theirs)).stdout(Stdio::null());
     Ok((command.spawn()?, ours))
 }

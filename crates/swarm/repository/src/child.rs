@@ -4,6 +4,7 @@ mod archive;
 mod blobs;
 mod both_kinds;
 mod chunks;
+mod cold;
 mod damage;
 mod examine;
 mod files;
@@ -12,6 +13,7 @@ mod lock;
 mod maintain;
 mod open;
 mod packs;
+mod previous;
 mod repair;
 mod restores;
 mod save;
@@ -79,6 +81,7 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
         Work::Refresh { server, live } => {
             found.refreshed = tracked::refresh(session, &volume_fs::Server(server), &live)?;
         }
+        Work::StoreColdFiles(live) => found.refreshed = cold::store(session, &live)?,
         Work::Confirm { live, id } => tracked::confirm(session, &live, &id)?,
         Work::List | Work::ListPromptly => {
             open::check_key(session)?;

@@ -23,7 +23,7 @@ mod tests;
 pub use call::{
     back_up, check, check_share, confirm, examine, files, forget, hold, inventory, list,
     make_backup, pass_over, prompt_inventory, read, read_entry, read_path, read_within,
-    record_restore, refresh, repair, search,
+    record_restore, refresh, repair, search, store_cold_files,
 };
 pub use child::main;
 pub use retention::{expired, is_prune_due};
@@ -33,10 +33,12 @@ use futures_util::future::BoxFuture;
 use model::volume::backup::{Progress, Traffic};
 use model::{Labels, Timestamp};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncRead;
+use volume_copy::mirror::cold::{LeftOutFiles, Version};
 use volume_fs::changes::{Baseline, PartialCopy};
 
 /// A callback for progress, which is called at most a few times in a second. It is kept until the child has exited, even if
@@ -100,6 +102,8 @@ pub enum Source {
         partial: Option<PartialCopy>,
         /// From that refresh.
         shortcut: Option<Shortcut>,
+        /// The result of [`store_cold_files`] for `live`, and those of the files that the copy lacks.
+        cold: Option<Box<(ColdFiles, LeftOutFiles)>>,
         /// If the new backup is smaller than the volume's last one by more than this percentage, the last one is held.
         max_shrink: u32,
         /// Awaited once every file is read. The backup exists only after it has succeeded.
@@ -231,7 +235,16 @@ pub struct Inventory {
     pub traffic: Traffic,
 }
 
-/// The result of [`refresh`].
+/// The files that [`store_cold_files`] has stored or found stored.
+#[derive(Clone)]
+pub struct ColdFiles {
+    /// A snapshot may leave out each file that still has one of these.
+    pub versions: BTreeSet<Version>,
+    /// Their metadata and chunks, which only the child reads.
+    encoded: bytes::Bytes,
+}
+
+/// The result of [`refresh`], and in part that of [`store_cold_files`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refreshed {
     /// The files whose blocks are stored, so that the next snapshot may leave them out. Absent if the volume has too many files.

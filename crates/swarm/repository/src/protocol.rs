@@ -1,7 +1,7 @@
 //! What the daemon and its child exchange over the socket that is the child's standard input.
 //!
 //! Both run the same executable, so this needs no versions. A frame is a kind, a length and that many bytes. The daemon
-//! sends a request, and for a stream its data and an empty frame. The child sends progress or data, and one outcome.
+//! sends a request, and for a stream or cold files their data and an empty frame. The child sends progress or data, and one outcome.
 //! The backup of a directory also needs an empty frame, which answers [`Message::HasRead`].
 
 use crate::{Description, Inventory, Restore, Result, Shortcut};
@@ -45,6 +45,8 @@ pub(crate) enum Work {
         server: PathBuf,
         live: PathBuf,
     },
+    /// Sends data: see [`crate::ColdFiles`].
+    StoreColdFiles(PathBuf),
     Confirm {
         live: PathBuf,
         id: String,
@@ -108,6 +110,8 @@ pub(crate) enum Input {
         live: Option<PathBuf>,
         partial: Option<PartialCopy>,
         shortcut: Option<Shortcut>,
+        /// Whether data about the cold files follows the request.
+        has_cold_files: bool,
         max_shrink: u32,
     },
     Stream(String),

@@ -1,6 +1,7 @@
 //! The calls, with this test program as their child.
 
 mod bucket;
+mod cold;
 mod damage;
 mod extremes;
 mod faults;
@@ -72,6 +73,7 @@ impl Fixture {
 
     async fn back_up_with(&self, live: Option<PathBuf>, later: Duration) -> Result<Backup> {
         let source = Source::Directory {
+            cold: None,
             partial: None,
             shortcut: None,
             max_shrink: 50,
@@ -205,6 +207,7 @@ async fn a_backup_is_listed_as_it_was_described_and_stored_privately() {
     it.write("one", "content");
     let (seen, progress) = std::sync::mpsc::channel();
     let source = Source::Directory {
+        cold: None,
         partial: None,
         shortcut: None,
         max_shrink: 50,
@@ -326,6 +329,7 @@ async fn a_directory_becomes_a_backup_only_once_it_is_verified() {
         let (exited, has_exited) = tokio::sync::oneshot::channel::<()>();
         let is_answered = answer.is_some();
         let source = Source::Directory {
+            cold: None,
             partial: None,
             shortcut: None,
             max_shrink: 50,

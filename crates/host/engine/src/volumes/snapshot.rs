@@ -33,13 +33,14 @@ use held::Held;
 use model::Timestamp;
 use model::volume::backup::SnapshotOptions;
 use sandbox::FreezeEnd;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
+use volume_copy::mirror::cold::{self, LeftOutFiles};
 use volume_copy::mirror::{Hash, fingerprint};
 use volume_fs::changes::{Baseline, PartialCopy};
 use writers::Probes;
@@ -47,6 +48,18 @@ use writers::Probes;
 /// The longest wait for the mapped pages of served volumes to be written back. Later pages are left out, as a power cut would
 /// lose them too.
 const WRITE_BACK_LIMIT: Duration = Duration::from_secs(2);
+
+/// What the reader of a volume's copy has already, so that the copy may leave it out.
+#[derive(Default)]
+pub enum Stored {
+    /// The copy is whole.
+    #[default]
+    Nothing,
+    /// These blocks of a volume with tracked writes.
+    Blocks(Baseline),
+    /// These cold files.
+    Files(BTreeSet<cold::Version>),
+}
 
 /// A snapshot that lacks its last pass. It is deleted when dropped.
 pub struct PreparedSnapshot {
@@ -75,6 +88,8 @@ pub struct Snapshot {
     pause: Duration,
     /// What each partial copy contains, by volume.
     partial: BTreeMap<String, PartialCopy>,
+    /// The cold files that each copy lacks, by volume.
+    left_out: BTreeMap<String, LeftOutFiles>,
 }
 
 /// The snapshot's point in time in nanoseconds since 1970, and how long the writers could not run.
@@ -95,17 +110,26 @@ impl Engine {
         before_in: Option<(&'static str, String)>,
         work: Arc<AtomicU64>,
     ) -> BoxFuture<'static, Result<PreparedSnapshot, FilesError>> {
-        let whole = volumes.into_iter().map(|name| (name, None)).collect();
-        self.prepare_partial_snapshot(whole, options, before_in, work)
+        let whole = volumes.into_iter().map(|name| (name, Stored::Nothing));
+        self.prepare_partial_snapshot(whole.collect(), options, before_in, work)
     }
 
-    /// As [`Engine::prepare_snapshot`], but the copy of a volume with a baseline leaves out the blocks that the baseline has.
+    /// The directory of a volume without a server, if it has so many cold files that a backup should store those before its
+    /// snapshot. Blocks.
+    pub fn directory_with_cold_files(&self, name: &str) -> Option<PathBuf> {
+        self.check_snapshot(&[name.to_owned()]).ok()?;
+        let live = self.volume(name).ok()?.volume.mountpoint;
+        let is_served = self.0.volumes.server_of(name).is_some();
+        (!is_served && cold::is_worthwhile(&File::open(&live).ok()?)).then_some(live)
+    }
+
+    /// As [`Engine::prepare_snapshot`], but each copy may leave out what is stored.
     ///
     /// # Errors
-    /// Also when such a volume has no [`Engine::tracking_server`] that knows the baseline's mark.
+    /// Also when a volume with a baseline has no [`Engine::tracking_server`] that knows the baseline's mark.
     pub fn prepare_partial_snapshot(
         &self,
-        volumes: BTreeMap<String, Option<Baseline>>,
+        volumes: BTreeMap<String, Stored>,
         options: SnapshotOptions,
         before_in: Option<(&'static str, String)>,
         work: Arc<AtomicU64>,
@@ -135,19 +159,19 @@ impl Engine {
     /// Makes an empty snapshot, if there is room to fill it.
     pub(super) async fn begin_snapshot(
         &self,
-        baselines: BTreeMap<String, Option<Baseline>>,
+        stored: BTreeMap<String, Stored>,
         options: SnapshotOptions,
         work: Arc<AtomicU64>,
     ) -> Result<PreparedSnapshot, FilesError> {
         // The names are sorted, so that all snapshots lock the volumes' gates in the same order.
-        let volumes = Vec::from_iter(baselines.keys().cloned());
+        let volumes = Vec::from_iter(stored.keys().cloned());
         self.check_snapshot(&volumes)?;
         let host = self.clone();
         let area =
             isolation::blocking::<_, FilesError>(move || Ok(Area::create(host, work)?)).await?;
         let shared = area.share();
-        let copier = move |(name, baseline): (String, _)| Copier::new(&shared, &name, baseline);
-        let open = move || baselines.into_iter().map(copier).collect();
+        let copier = move |(name, stored): (String, _)| Copier::new(&shared, &name, stored);
+        let open = move || stored.into_iter().map(copier).collect();
         let mut prepared = PreparedSnapshot {
             copiers: isolation::blocking::<_, FilesError>(open).await?,
             engine: self.clone(),
@@ -181,14 +205,17 @@ impl PreparedSnapshot {
             let described = isolation::blocking::<_, FilesError>(move || {
                 // The fingerprint comes first, so that it covers the directories that are described.
                 let (fingerprint, mut partial) = (fingerprint_of(&area)?, BTreeMap::new());
-                for copier in copiers {
+                let mut left_out = BTreeMap::new();
+                for mut copier in copiers {
+                    left_out.insert(copier.name.clone(), copier.left_out(&area)?);
                     partial.extend(copier.partial_copy(&area)?.map(|it| (copier.name, it)));
                 }
-                Ok((fingerprint, partial))
+                Ok((fingerprint, partial, left_out))
             });
-            let (fingerprint, partial) = described.await?;
+            let (fingerprint, partial, left_out) = described.await?;
             Ok(Snapshot {
                 partial,
+                left_out,
                 fingerprint,
                 engine: self.engine,
                 area: self.area,
@@ -202,6 +229,7 @@ impl PreparedSnapshot {
         tracing::info!(
             volumes = self.volumes.join(","),
             reflinks = self.copiers.iter().all(Copier::has_reflinks),
+            cold_files = self.copiers.iter().map(Copier::cold_files).sum::<usize>(),
             pause_ms = pause.as_millis(),
             "took a snapshot"
         );
@@ -341,6 +369,11 @@ impl Snapshot {
     /// What the copy of a volume has, if it was made with a baseline.
     pub fn partial_copy(&self, volume: &str) -> Option<&PartialCopy> {
         self.partial.get(volume)
+    }
+
+    /// The cold files that the copy of one of its volumes lacks.
+    pub fn left_out(&self, volume: &str) -> LeftOutFiles {
+        self.left_out.get(volume).cloned().unwrap_or_default()
     }
 
     /// The directory of which [`Snapshot::directory`] is a copy.

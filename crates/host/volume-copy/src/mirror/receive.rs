@@ -64,7 +64,7 @@ impl<R: Read> Input<'_, R> {
     }
 }
 
-fn disturbed() -> io::Error {
+pub(super) fn disturbed() -> io::Error {
     io::Error::other("another program has changed or removed its copy: try again")
 }
 

@@ -1,13 +1,17 @@
 //! Walks a tree and writes what the receiver lacks.
 
+use super::cold::Omission;
 use super::directories::Directories;
 use super::in_flight::InFlight;
 use super::metadata::Metadata;
 use super::stack::{self, Stack, identity};
-use super::{BLOCK, Blocks, Frame, Hash, Hashed, PARTS, Partial, Writes, digest, fast_hash, hash};
+use super::{
+    BLOCK, BYTES_PER_FILE, Blocks, FEW_BYTES, Frame, Hash, Hashed, PARTS, Partial, Writes, digest,
+    fast_hash, hash,
+};
 use rustix::fs::{OFlags, SeekFrom};
 use rustix::io::Errno;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Write};
@@ -65,6 +69,8 @@ pub struct Sender {
     pub resumes_at: Option<Instant>,
     /// Set if the copy leaves out what a backup has.
     pub partial: Option<Partial>,
+    /// The files that the copy lacks altogether.
+    pub omission: Omission,
     /// The tracked writes, for a copy that is not partial. The caller calls [`Writes::begin_pass`] before each pass.
     pub writes: Writes,
 }
@@ -115,14 +121,12 @@ pub fn settle(root: &File) -> io::Result<Option<SystemTime>> {
 
 /// The bytes that a tree occupies.
 pub fn measure(root: &File) -> io::Result<u64> {
-    let mut bytes = 0;
-    walk(root, &|| false, |found| {
-        if let Some(Found { stat, .. }) = found.filter(|it| it.stat.is_file()) {
-            bytes += stat.blocks() * 512 / stat.nlink().max(1);
-        }
-        Ok(())
-    })?;
-    Ok(bytes)
+    Sender::default().measure(root)
+}
+
+/// The bytes that one name of a regular file stands for.
+pub(super) fn occupied(stat: &std::fs::Metadata) -> u64 {
+    stat.blocks() * 512 / stat.nlink().max(1)
 }
 
 /// A hash that changes with any change that a program makes to a tree. It is stored on disk, so it leaves out the device
@@ -206,6 +210,36 @@ fn walk_some(
 }
 
 impl Sender {
+    /// The bytes that a tree occupies, without the files of the omission.
+    pub fn measure(&self, root: &File) -> io::Result<u64> {
+        let mut bytes = 0;
+        walk(root, &|| false, |found| {
+            let copied = found.filter(|it| it.stat.is_file() && !self.omission.covers(it.stat));
+            bytes += copied.map_or(0, |it| occupied(it.stat));
+            Ok(())
+        })?;
+        Ok(bytes)
+    }
+
+    /// Whether a further pass would noticeably shorten the last one, after a pass that has `copied` so many bytes. Its
+    /// [`settle`] would write the whole copy to the disk.
+    pub fn has_much_left(&self, root: &File, copied: u64) -> io::Result<bool> {
+        if copied < FEW_BYTES {
+            return Ok(false);
+        }
+        let (trusted, mut bytes) = (
+            BTreeSet::from_iter(self.files.values().map(|it| it.stamp)),
+            0,
+        );
+        walk(root, &|| false, |found| {
+            let files = found.filter(|it| it.stat.is_file() && !self.omission.covers(it.stat));
+            let unread = files.filter(|it| !trusted.contains(&stamp(it.stat)));
+            bytes += unread.map_or(0, |it| occupied(it.stat) + BYTES_PER_FILE);
+            Ok(())
+        })?;
+        Ok(bytes >= FEW_BYTES)
+    }
+
     /// Writes one pass. `settled` is the result of [`settle`], and the last pass fails if it notices a change.
     pub fn pass(
         &mut self,
@@ -215,6 +249,7 @@ impl Sender {
         out: &mut impl Write,
     ) -> io::Result<()> {
         self.pass += 1;
+        self.omission.begin_pass();
         self.partial.iter_mut().try_for_each(Partial::begin_pass)?;
         let (resumes_at, mut in_flight) = (self.resumes_at, InFlight::new(root));
         let has_old_files = is_last && rooted::has_reliable_times(root)?;
@@ -231,6 +266,11 @@ impl Sender {
                 };
                 if found.stat.is_dir() {
                     return self.directory(&found, out);
+                }
+                if self.omission.covers(found.stat) {
+                    let directory = self.directories.note_file(&found);
+                    self.omission.note(directory, &found);
+                    return Frame::Working.write(out).map(|()| true);
                 }
                 let is_settled_at = |time| is_settled(found.stat, time);
                 let is_trusted = |file: &File| {
@@ -257,7 +297,9 @@ impl Sender {
     /// Writes the frame of a directory, and returns whether the pass enters that directory.
     fn directory(&mut self, found: &Found<'_>, out: &mut impl Write) -> io::Result<bool> {
         let partial = self.partial.as_ref().map(|it| &it.touched);
-        let touched = partial.or(self.writes.touched()).filter(|_| self.may_skip);
+        // Each pass must find all files that it leaves out.
+        let may_skip = self.may_skip && self.omission.is_empty();
+        let touched = partial.or(self.writes.touched()).filter(|_| may_skip);
         let (name, enters) = (found.name.to_vec(), self.directories.enter(found, touched));
         let frame = match enters {
             true => Frame::Enter {

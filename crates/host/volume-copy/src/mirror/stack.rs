@@ -1,13 +1,16 @@
 //! The directories from the root of a tree down to the current one, at any depth.
 
-use rustix::fs::{Dir, Mode, OFlags, ResolveFlags};
+use rustix::fs::{Mode, OFlags, RawDir, ResolveFlags};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io;
+use std::mem::MaybeUninit;
 use std::os::unix::fs::MetadataExt as _;
 
 /// The levels that stay open while their subdirectories are visited. Deeper ones would use up the descriptors.
 const OPEN_LEVELS: usize = 32;
+/// The bytes of a directory's entries that are read at once.
+const LISTING_BYTES: usize = 32 << 10;
 /// The levels of a path that an error shows.
 const SHOWN_LEVELS: usize = 8;
 
@@ -66,7 +69,11 @@ pub(super) fn reopen(file: &File, flags: OFlags) -> io::Result<File> {
 
 fn names(directory: &File) -> io::Result<Vec<Vec<u8>>> {
     let mut names = Vec::new();
-    for entry in Dir::new(reopen(directory, OFlags::DIRECTORY)?)? {
+    let flags = OFlags::DIRECTORY | OFlags::NOATIME | OFlags::CLOEXEC;
+    let opened = rustix::fs::openat(directory, c".", flags, Mode::empty())?;
+    let mut buffer = [MaybeUninit::uninit(); LISTING_BYTES];
+    let mut entries = RawDir::new(opened, &mut buffer);
+    while let Some(entry) = entries.next() {
         let entry = match entry {
             Err(Errno::NOENT) => break,
             entry => entry?,

@@ -1,5 +1,6 @@
 //! These tests change owners and mount, so they need root.
 
+mod cold;
 pub(crate) mod random;
 mod seals;
 
@@ -446,4 +447,19 @@ fn only_the_last_pass_clones_busy_files_and_only_those() {
         .pass(&open("source"), None, true, &|| Ok(()))
         .unwrap();
     assert_eq!(text("busy").unwrap(), "next");
+}
+
+#[test]
+fn much_is_left_only_while_the_last_pass_would_have_to_read_it() {
+    let mut pair = Pair::new();
+    fs::write(pair.path("source/large"), vec![1; 5 * MIB]).unwrap();
+    let root = File::open(pair.path("source")).unwrap();
+    let has_much_left = |pair: &Pair| pair.sender.has_much_left(&root, 5 << 20).unwrap();
+    pair.pass(None);
+    assert!(has_much_left(&pair));
+    pair.pass(Some(past_tick()));
+    fs::write(pair.path("source/small"), "new").unwrap();
+    assert!(!has_much_left(&pair));
+    (0..64).for_each(|it| fs::write(pair.path(&format!("source/{it}")), "").unwrap());
+    assert!(has_much_left(&pair));
 }

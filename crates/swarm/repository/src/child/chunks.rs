@@ -56,6 +56,8 @@ impl Chunker {
         mut input: impl Read,
         mut emit: impl FnMut(&[u8]),
     ) -> io::Result<u64> {
+        // An earlier input may have failed.
+        self.buffer.clear();
         let mut total = 0;
         loop {
             let wanted = READ_BYTES + self.max - self.buffer.len();

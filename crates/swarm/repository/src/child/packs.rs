@@ -7,6 +7,7 @@ use crate::{Error, Result};
 use rustic_core::repofile::BlobType;
 use rustic_core::{FileType, Id};
 use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
 use std::time::{Duration, Instant};
 use zstd::bulk::{Compressor, Decompressor};
 
@@ -49,43 +50,46 @@ pub(super) struct Entry {
 }
 
 pub(super) fn id_of(bytes: &[u8]) -> Id {
-    backup::file_id(bytes).parse().unwrap_or_default()
+    Id::new(backup::file_digest(bytes))
 }
 
-/// Compresses and encrypts blobs. It keeps its contexts, because making them costs more than a small blob.
-pub(super) struct Encoder(Compressor<'static>, Decompressor<'static>);
+// Making a context costs more than a small blob.
+thread_local! {
+    static COMPRESSOR: RefCell<Compressor<'static>> = RefCell::default();
+    static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
+}
 
-impl Encoder {
-    pub(super) fn new() -> Result<Encoder> {
-        let contexts = Compressor::new(0).and_then(|it| Ok(Encoder(it, Decompressor::new()?)));
-        contexts.map_err(Error::other)
+/// Compresses and encrypts a blob. Like rustic_core, it checks the result, because later backups will rely on it.
+pub(super) fn encode(
+    session: &Session,
+    kind: BlobType,
+    id: Id,
+    content: &[u8],
+) -> Result<(Entry, Vec<u8>)> {
+    let packed = COMPRESSOR.with_borrow_mut(|it| it.compress(content));
+    let stored = session.encrypt(&packed.map_err(Error::other)?)?;
+    let back = session.key.decrypt(&stored);
+    if back
+        .and_then(|it| decompress(&it, content.len()))
+        .as_deref()
+        != Some(content)
+    {
+        return Err(Error::other(
+            "data has changed while it was encrypted: check this host's memory",
+        ));
     }
+    let entry = Entry {
+        id,
+        kind,
+        offset: 0,
+        length: 0,
+        uncompressed_length: Some(content.len().try_into().map_err(Error::other)?),
+    };
+    Ok((entry, stored))
+}
 
-    /// Like rustic_core, it checks the result, because later backups will rely on it.
-    pub(super) fn encode(
-        &mut self,
-        session: &Session,
-        kind: BlobType,
-        id: Id,
-        content: &[u8],
-    ) -> Result<(Entry, Vec<u8>)> {
-        let stored = session.encrypt(&self.0.compress(content).map_err(Error::other)?)?;
-        let back = session.key.decrypt(&stored);
-        let back = back.and_then(|it| self.1.decompress(&it, content.len()).ok());
-        if back.as_deref() != Some(content) {
-            return Err(Error::other(
-                "data has changed while it was encrypted: check this host's memory",
-            ));
-        }
-        let entry = Entry {
-            id,
-            kind,
-            offset: 0,
-            length: 0,
-            uncompressed_length: Some(content.len().try_into().map_err(Error::other)?),
-        };
-        Ok((entry, stored))
-    }
+fn decompress(packed: &[u8], size: usize) -> Option<Vec<u8>> {
+    DECOMPRESSOR.with_borrow_mut(|it| it.decompress(packed, size).ok())
 }
 
 /// The content of a blob, unless it was changed. `size` is present if it is compressed.
@@ -97,7 +101,7 @@ pub(super) fn decode(
 ) -> Option<Vec<u8>> {
     let mut data = session.key.decrypt(stored)?;
     if let Some(size) = size {
-        data = zstd::bulk::decompress(&data, size as usize).ok()?;
+        data = decompress(&data, size as usize)?;
     }
     (id_of(&data) == id).then_some(data)
 }
@@ -212,8 +216,7 @@ impl Writer<'_> {
 
     /// Encodes a blob, and adds it to a pack. `content` must not be empty.
     pub(super) fn add(&mut self, kind: BlobType, content: &[u8]) -> Result<Id> {
-        let (entry, stored) =
-            Encoder::new()?.encode(self.session, kind, id_of(content), content)?;
+        let (entry, stored) = encode(self.session, kind, id_of(content), content)?;
         self.copy(entry, &stored)?;
         Ok(entry.id)
     }

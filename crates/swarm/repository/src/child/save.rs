@@ -1,12 +1,14 @@
 //! Makes a backup.
 
 use super::blobs::{Blobs, Kinds};
+use super::cold::Omitted;
 use super::files::Files;
 use super::lock::Purpose;
 use super::open::{damage as unreadable, open};
 use super::session::Session;
 use super::tracked::TreeBuilder;
 use super::walk::{self, Walk};
+use super::whole::Reader;
 use super::{damage, holds, hour_of, receive, snapshots, whole};
 use crate::protocol::{Input, Message};
 use crate::retention::MANY_BACKUPS;
@@ -45,18 +47,26 @@ pub(super) fn back_up(
         snapshot = snapshots::describe(description, last)?;
         catalog = Some((builder.store(root, description.at, &mut snapshot)?, live));
     } else {
+        let has_cold_files =
+            matches!(input, Input::Directory { has_cold_files, .. } if *has_cold_files);
+        let omitted = has_cold_files.then(|| Omitted::read(Stream::new(session)));
+        let omitted = omitted.transpose()?.unwrap_or_default();
         let (repository, files) = open(session, Purpose::BackUp)?;
         snapshots::Listing {
             inventory: stored,
             last,
         } = snapshots::all(session)?;
-        let packs = super::files::list(session, FileType::Pack)?;
-        read_back(session, packs, &stored, None, description.at);
+        // Otherwise that was done before the cold files were stored, so that those of a damaged pack were read again.
+        if !has_cold_files {
+            let packs = super::files::list(session, FileType::Pack)?;
+            read_back(session, packs, &stored, None, description.at);
+        }
         snapshot = snapshots::describe(description, last)?;
         let backup = WholeBackup {
             session,
             files,
             at: description.at,
+            omitted: Arc::new(omitted),
         };
         match input {
             Input::Stream(name) => backup.stream(repository, name, &mut snapshot)?,
@@ -67,6 +77,7 @@ pub(super) fn back_up(
             } => {
                 // Without the live volume, nothing shows that a file is unchanged.
                 let previous = live.as_ref().and(stored.backups.last());
+                let previous = previous.filter(|_| backup.omitted.needs_previous(root));
                 let previous = previous.map(|it| snapshots::get(session, &it.id));
                 let (live, previous) = (live.as_deref(), previous.transpose()?);
                 backup.directory(repository, root, live, previous, &mut snapshot)?;
@@ -153,6 +164,7 @@ struct WholeBackup {
     session: &'static Session,
     files: Arc<Files>,
     at: Timestamp,
+    omitted: Arc<Omitted>,
 }
 
 impl WholeBackup {
@@ -172,16 +184,20 @@ impl WholeBackup {
         let session = self.session;
         let store = |blobs: &Blobs, previous, snapshot: &mut SnapshotFile| {
             session.bytes.store(0, Relaxed);
-            let walk = Walk::new(session, root, live, self.at);
-            whole::store(blobs, snapshot, |reader| reader.directory(walk, previous))
+            let walk = Walk::new(session, root, live, self.at, self.omitted.clone());
+            let read = |reader: &mut Reader<'_, _>| reader.directory(walk, previous);
+            let is_intact = whole::store(blobs, snapshot, read);
+            (snapshot.summary.iter_mut()).for_each(|it| it.data_added_packed += self.omitted.added);
+            is_intact
         };
         snapshot.paths.add(walk::ROOT.into());
         let blobs = self.index(repository)?;
         let is_previous_intact = std::thread::scope(|scope| {
             // Only the progress needs the total, so the backup goes on if this thread cannot start.
             let _ = std::thread::Builder::new().spawn_scoped(scope, || {
-                let sizes = Walk::new(session, root, None, self.at).map(|it| it.node.meta.size);
-                session.expect(sizes.fold(0, u64::saturating_add));
+                let walk = Walk::new(session, root, None, self.at, Arc::default());
+                let sizes = walk.map(|it| it.node.meta.size);
+                session.expect(sizes.fold(self.omitted.bytes(), u64::saturating_add));
             });
             store(&blobs, previous.map(|it| it.tree), snapshot)
         });
@@ -221,10 +237,7 @@ impl WholeBackup {
             ..Metadata::default()
         };
         let node = Node::new_node(name.as_ref(), NodeType::File, metadata);
-        let input = Stream {
-            session: self.session,
-            frame: Some(Cursor::default()),
-        };
+        let input = Stream::new(self.session);
         whole::store(&self.index(repository)?, snapshot, |reader| {
             let read = reader.stream(node, input);
             read.map_err(|error| walk::unreadable(path.as_ref(), &error))
@@ -239,6 +252,13 @@ struct Stream {
     session: &'static Session,
     /// `None` after the end.
     frame: Option<Cursor<Vec<u8>>>,
+}
+
+impl Stream {
+    fn new(session: &'static Session) -> Stream {
+        let frame = Some(Cursor::default());
+        Stream { session, frame }
+    }
 }
 
 impl Read for Stream {

@@ -5,6 +5,7 @@
 //! copies, with new inodes and change times. So both are taken from the file in the live volume, if that has provably not
 //! changed since it was copied.
 
+use super::cold::Omitted;
 use super::session::Session;
 use super::{now, whole};
 use crate::Error;
@@ -75,6 +76,9 @@ pub(super) struct Walk {
     /// The files with several names, by their device and inode in the copy.
     links: BTreeMap<(u64, u64), LinkedFile>,
     scratch: Vec<u8>,
+    omitted: Arc<Omitted>,
+    /// The number of directories with omitted files that were entered.
+    completed: usize,
 }
 
 /// How a file with several names is stored.
@@ -93,6 +97,8 @@ struct Directory {
     /// The bytes of its full path.
     length: usize,
     copy: Arc<File>,
+    /// The inode of the copy.
+    inode: u64,
     /// The same directory in the volume, if it is certainly the same.
     live: Option<File>,
     /// The names that remain, last first.
@@ -102,6 +108,29 @@ struct Directory {
 pub(super) fn time(seconds: i64, nanos: i64) -> jiff::Timestamp {
     let nanos = i128::from(seconds.clamp(MIN_TIME, MAX_TIME)) * 1_000_000_000 + i128::from(nanos);
     jiff::Timestamp::from_nanosecond(nanos).unwrap_or_default()
+}
+
+/// What a node of any kind has. The mode lacks the kind.
+pub(super) fn metadata(mode: u32, (uid, gid): (u32, u32), modified: (i64, i64)) -> Metadata {
+    let special = SPECIAL_BITS.iter().filter(|(bit, _)| mode & bit != 0);
+    let modified = Some(time(modified.0, modified.1));
+    Metadata {
+        mode: Some(special.fold(mode & 0o777, |all, (_, go)| all | go)),
+        mtime: modified,
+        atime: modified,
+        ctime: modified,
+        uid: Some(uid),
+        gid: Some(gid),
+        ..Metadata::default()
+    }
+}
+
+fn check_header(bytes: usize) -> io::Result<()> {
+    (bytes <= MAX_HEADER_BYTES).then_some(()).ok_or_else(|| {
+        io::Error::other(
+            "its paths and extended attributes have more than 1 MB, so it could not be restored: move or remove it",
+        )
+    })
 }
 
 fn changed(file: &fs::Metadata) -> jiff::Timestamp {
@@ -118,6 +147,7 @@ impl Walk {
         snapshot: &Path,
         live: Option<&Path>,
         at: Timestamp,
+        omitted: Arc<Omitted>,
     ) -> Walk {
         let mut walk = Walk {
             session,
@@ -128,6 +158,8 @@ impl Walk {
             unique: time(0, now().0),
             links: BTreeMap::new(),
             scratch: vec![0; MAX_ATTRIBUTE],
+            omitted,
+            completed: 0,
         };
         let live = live.and_then(|live| File::open(live).ok());
         let live = live.filter(|live| rooted::has_reliable_times(live) == Ok(true));
@@ -147,13 +179,7 @@ impl Walk {
 
     /// The inode of the innermost open directory.
     pub(super) fn directory_inode(&self) -> io::Result<u64> {
-        Ok(self
-            .stack
-            .last()
-            .ok_or(io::ErrorKind::NotFound)?
-            .copy
-            .metadata()?
-            .ino())
+        Ok(self.stack.last().ok_or(io::ErrorKind::NotFound)?.inode)
     }
 
     /// Opens the entry that was returned last, which must be a regular file.
@@ -173,11 +199,17 @@ impl Walk {
         let entries = fs::read_dir(rooted::proc_path(&copy, b""))?;
         let names = entries.map(|entry| Ok(entry?.file_name()));
         let mut names = names.collect::<io::Result<Vec<_>>>()?;
+        let inode = copy.metadata()?.ino();
+        if let Some(omitted) = self.omitted.files.get(&inode) {
+            names.extend(omitted.keys().cloned());
+            self.completed += 1;
+        }
         names.sort_unstable_by(|a, b| b.cmp(a));
         self.stack.push(Directory {
             path,
             length,
             copy,
+            inode,
             live,
             names,
         });
@@ -204,6 +236,12 @@ impl Walk {
         name: &OsStr,
         path: &Path,
     ) -> io::Result<Option<Entry>> {
+        let omitted = self.omitted.files.get(&self.directory_inode()?);
+        if let Some(file) = omitted.and_then(|it| it.get(name)) {
+            check_header(self.length_of(name))?;
+            let (path, node) = (path.into(), file.node(name));
+            return Ok(Some(Entry { path, node }));
+        }
         let (live, original) = self.original(name).unzip();
         let Some(entry) = self.entry(parent, name, original.as_ref(), path.into())? else {
             return Ok(None);
@@ -242,7 +280,7 @@ impl Walk {
         let handle = rooted::proc_path(parent, name.as_bytes());
         let copy = handle.symlink_metadata()?;
         let device = copy.rdev();
-        let (kind, mut mode) = match copy.file_type() {
+        let (kind, kind_bits) = match copy.file_type() {
             it if it.is_file() => (NodeType::File, 0),
             it if it.is_dir() => (NodeType::Dir, GO_DIRECTORY),
             it if it.is_symlink() => (NodeType::from_link(&handle.read_link()?), GO_SYMLINK),
@@ -251,22 +289,12 @@ impl Walk {
             it if it.is_char_device() => (NodeType::Chardev { device }, GO_DEVICE | GO_CHARACTER),
             _ => return Ok(None),
         };
-        for (bit, go) in SPECIAL_BITS {
-            mode |= if copy.mode() & bit == 0 { 0 } else { go };
-        }
-        let modified = Some(time(copy.mtime(), copy.mtime_nsec()));
         let (attributes, attribute_bytes) = self.attributes(&handle)?;
         let (length, mut linked) = (self.length_of(name), 0);
-        let mut meta = Metadata {
-            mode: Some(mode | (copy.mode() & 0o777)),
-            mtime: modified,
-            atime: modified,
-            ctime: modified,
-            uid: Some(copy.uid()),
-            gid: Some(copy.gid()),
-            extended_attributes: serde_json::from_value(attributes.into())?,
-            ..Metadata::default()
-        };
+        let modified = (copy.mtime(), copy.mtime_nsec());
+        let mut meta = metadata(copy.mode(), (copy.uid(), copy.gid()), modified);
+        meta.mode = meta.mode.map(|it| it | kind_bits);
+        meta.extended_attributes = serde_json::from_value(attributes.into())?;
         if copy.is_file() {
             let facts = |it: &fs::Metadata| (it.is_file(), it.len(), it.mtime(), it.mtime_nsec());
             let original = original.filter(|original| facts(original) == facts(&copy));
@@ -296,11 +324,7 @@ impl Walk {
         }
         // In a tar, the header of a hard link has the file's first path instead of its attributes.
         let is_first = meta.links <= 1 || self.links.len() > known;
-        if length + if is_first { attribute_bytes } else { linked } > MAX_HEADER_BYTES {
-            return Err(io::Error::other(
-                "its paths and extended attributes have more than 1 MB, so it could not be restored: move or remove it",
-            ));
-        }
+        check_header(length + if is_first { attribute_bytes } else { linked })?;
         let node = Node::new_node(path.file_name().unwrap_or_default(), kind, meta);
         Ok(Some(Entry { path, node }))
     }
@@ -337,7 +361,13 @@ impl Iterator for Walk {
     fn next(&mut self) -> Option<Entry> {
         let mut next = self.root.take();
         while next.is_none() {
-            let directory = self.stack.last_mut()?;
+            let Some(directory) = self.stack.last_mut() else {
+                if self.completed != self.omitted.files.len() {
+                    let text = "the snapshot lacks a directory: try again";
+                    self.session.fail(Error::other(text));
+                }
+                return None;
+            };
             let Some(name) = directory.names.pop() else {
                 self.stack.pop();
                 continue;

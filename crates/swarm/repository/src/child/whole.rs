@@ -6,8 +6,9 @@
 use super::blobs::Blobs;
 use super::chunks::Chunker;
 use super::packs::{self, Writer};
+use super::previous::Previous;
 use super::walk::{self, Walk};
-use crate::{Error, ErrorKind, Result};
+use crate::{Error, Result};
 use rustic_core::repofile::{BlobType, Node, SnapshotFile, SnapshotSummary, Tree};
 use rustic_core::{DataId, Id, TreeId};
 use rustix::fs::SeekFrom;
@@ -36,11 +37,16 @@ pub(super) fn holes(file: &Metadata) -> Option<u64> {
     (holes >= MIN_HOLES && holes > file.len() / 2).then_some(holes)
 }
 
-/// A part of the snapshot's tree. `C` is a chunk: first its bytes, and then its [`Encoded`] form.
-enum Item<C> {
+/// What the reading thread passes on. `C` is a chunk: first its bytes, and then its [`Encoded`] form.
+pub(super) enum Item<C, T> {
     Chunk(C),
     /// A chunk that is stored already, or by an earlier item.
     Known(Id),
+    Other(T),
+}
+
+/// A step through the snapshot's tree.
+pub(super) enum Step {
     /// Anything but a directory. A file's chunks come before it.
     Leaf(Box<Node>),
     Enter(Box<Node>),
@@ -50,13 +56,22 @@ enum Item<C> {
 /// A chunk's ID, with its entry and its encrypted bytes unless the repository has it.
 type Encoded = (Id, Option<(packs::Entry, Vec<u8>)>);
 
-/// Gives the snapshot the tree of what `read` reads, and returns what that returns. A failure ends the process, because the
-/// reading may be blocked.
-pub(super) fn store<T: Send>(
+/// Gives the snapshot the tree of what `read` reads, and returns what that returns.
+pub(super) fn store<R: Send>(
     blobs: &Blobs,
     snapshot: &mut SnapshotFile,
-    read: impl FnOnce(&mut Reader<'_>) -> Result<T> + Send,
-) -> T {
+    read: impl FnOnce(&mut Reader<'_, Step>) -> Result<R> + Send,
+) -> R {
+    run(blobs, read, |items| write(blobs, items, snapshot))
+}
+
+/// Gives `write` the items of `read`, and returns what that returns. A failure ends the process, because the reading may be
+/// blocked.
+pub(super) fn run<T: Send, R: Send>(
+    blobs: &Blobs,
+    read: impl FnOnce(&mut Reader<'_, T>) -> Result<R> + Send,
+    write: impl FnOnce(&mut dyn Iterator<Item = Item<Encoded, T>>) -> Result<()>,
+) -> R {
     let session = blobs.session;
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
@@ -82,39 +97,70 @@ pub(super) fn store<T: Send>(
             result
         });
         let reading = session.or_fail(reading.map_err(Error::other));
-        let items = (encoded.into_iter()).flat_map(|it| it.join().expect("a panic aborts"));
-        session.or_fail(write(blobs, items, snapshot));
+        let mut items = (encoded.into_iter()).flat_map(|it| it.join().expect("a panic aborts"));
+        session.or_fail(write(&mut items));
         reading.join().expect("a panic aborts")
     })
 }
 
-fn encode(blobs: &Blobs, batch: Vec<Item<Vec<u8>>>) -> Result<Vec<Item<Encoded>>> {
-    let mut encoder = packs::Encoder::new()?;
+fn encode<T>(blobs: &Blobs, batch: Vec<Item<Vec<u8>, T>>) -> Result<Vec<Item<Encoded, T>>> {
     let items = batch.into_iter().map(|item| {
         Ok(match item {
             Item::Chunk(bytes) => {
                 let (id, kind) = (packs::id_of(&bytes), BlobType::Data);
                 let encoded =
-                    (!blobs.has(id, kind)).then(|| encoder.encode(blobs.session, kind, id, &bytes));
+                    (!blobs.has(id, kind)).then(|| packs::encode(blobs.session, kind, id, &bytes));
                 blobs.session.advance(bytes.len() as u64);
                 Item::Chunk((id, encoded.transpose()?))
             }
             Item::Known(id) => Item::Known(id),
-            Item::Leaf(node) => Item::Leaf(node),
-            Item::Enter(node) => Item::Enter(node),
-            Item::Leave => Item::Leave,
+            Item::Other(other) => Item::Other(other),
         })
     });
     items.collect()
 }
 
+/// Writes each new chunk once, and lists the chunks of the current file.
+#[derive(Default)]
+pub(super) struct Chunks {
+    written: BTreeSet<Id>,
+    content: Vec<DataId>,
+}
+
+impl Chunks {
+    /// Returns the item if it is not a chunk.
+    pub(super) fn add<T>(
+        &mut self,
+        writer: &mut Writer<'_>,
+        item: Item<Encoded, T>,
+    ) -> Result<Option<T>> {
+        let (id, encoded) = match item {
+            Item::Chunk(chunk) => chunk,
+            Item::Known(id) => (id, None),
+            Item::Other(other) => return Ok(Some(other)),
+        };
+        if let Some((entry, stored)) = encoded
+            && self.written.insert(id)
+        {
+            writer.copy(entry, &stored)?;
+        }
+        self.content.push(id.into());
+        Ok(None)
+    }
+
+    /// Ends the current file.
+    pub(super) fn take(&mut self) -> Vec<DataId> {
+        take(&mut self.content)
+    }
+}
+
 fn write(
     blobs: &Blobs,
-    items: impl Iterator<Item = Item<Encoded>>,
+    items: impl Iterator<Item = Item<Encoded, Step>>,
     snapshot: &mut SnapshotFile,
 ) -> Result<()> {
     let (mut writer, mut summary) = (Writer::new(blobs.session), SnapshotSummary::default());
-    let (mut new_data, mut new_trees) = (BTreeSet::new(), BTreeSet::new());
+    let (mut chunks, mut new_trees) = (Chunks::default(), BTreeSet::new());
     let mut store_tree = |writer: &mut Writer<'_>, tree: Tree| {
         let json = tree.serialize().map_err(Error::other)?.0;
         let id = packs::id_of(&json);
@@ -123,26 +169,18 @@ fn write(
         }
         Ok::<_, Error>(TreeId::from(id))
     };
-    let (mut content, mut tree, mut above) = (Vec::new(), Tree::default(), Vec::new());
+    let (mut tree, mut above) = (Tree::default(), Vec::new());
     for item in items {
-        match item {
-            Item::Chunk((id, encoded)) => {
-                if let Some((entry, stored)) = encoded
-                    && new_data.insert(id)
-                {
-                    writer.copy(entry, &stored)?;
-                }
-                content.push(DataId::from(id));
-            }
-            Item::Known(id) => content.push(id.into()),
-            Item::Leaf(mut node) => {
-                node.content = node.is_file().then(|| take(&mut content));
+        match chunks.add(&mut writer, item)? {
+            None => {}
+            Some(Step::Leaf(mut node)) => {
+                node.content = node.is_file().then(|| chunks.take());
                 summary.total_files_processed += 1;
                 summary.total_bytes_processed += node.meta.size;
                 tree.nodes.push(*node);
             }
-            Item::Enter(node) => above.push((node, take(&mut tree))),
-            Item::Leave => {
+            Some(Step::Enter(node)) => above.push((node, take(&mut tree))),
+            Some(Step::Leave) => {
                 let (mut node, parent) = above.pop().expect("a directory was entered");
                 let entries = std::mem::replace(&mut tree, parent);
                 node.subtree = Some(store_tree(&mut writer, entries)?);
@@ -157,14 +195,14 @@ fn write(
     Ok(())
 }
 
-struct Batch<'a> {
-    items: Vec<Item<Vec<u8>>>,
+struct Batch<'a, T> {
+    items: Vec<Item<Vec<u8>, T>>,
     bytes: usize,
-    send: &'a dyn Fn(Vec<Item<Vec<u8>>>),
+    send: &'a dyn Fn(Vec<Item<Vec<u8>, T>>),
 }
 
-impl Batch<'_> {
-    fn push(&mut self, item: Item<Vec<u8>>) {
+impl<T> Batch<'_, T> {
+    fn push(&mut self, item: Item<Vec<u8>, T>) {
         if let Item::Chunk(bytes) = &item {
             self.bytes += bytes.len();
         }
@@ -176,74 +214,83 @@ impl Batch<'_> {
     }
 }
 
-pub(super) struct Reader<'a> {
+pub(super) struct Reader<'a, T> {
     blobs: &'a Blobs,
     chunker: Chunker,
-    batch: Batch<'a>,
+    batch: Batch<'a, T>,
     /// The blobs of zeros, by their size.
     zeros: BTreeMap<u64, Id>,
 }
 
-impl Reader<'_> {
+impl Reader<'_, Step> {
     /// Reads the only file of a snapshot.
     pub(super) fn stream(&mut self, mut node: Node, input: impl Read) -> io::Result<()> {
         node.meta.size = self.dense(input)?;
-        self.batch.push(Item::Leaf(Box::new(node)));
+        self.push(Item::Other(Step::Leaf(Box::new(node))));
         Ok(())
     }
 
     /// Reads the files of a walk, except those that are the same in `previous`, the tree of the previous backup. Returns whether
     /// that tree is intact.
     pub(super) fn directory(&mut self, mut walk: Walk, previous: Option<TreeId>) -> Result<bool> {
-        let (blobs, mut is_intact) = (self.blobs, true);
-        let mut entries = |id: Option<TreeId>| {
-            let nodes = match id.map(|id| blobs.tree(Some(id))).transpose() {
-                Err(error) if error.kind == ErrorKind::Damaged => {
-                    is_intact = false;
-                    Vec::new()
-                }
-                tree => tree?.unwrap_or_default().nodes,
-            };
-            let named = nodes.into_iter().map(|node| (node.name.clone(), node));
-            Ok::<_, Error>(BTreeMap::from_iter(named))
-        };
-        // The previous entries of the snapshot's top, and of each open directory.
-        let mut earlier = vec![entries(previous)?];
-        while let Some(walk::Entry { path, node }) = walk.next() {
-            let depth = walk.depth() - usize::from(node.is_dir());
-            (earlier.drain(depth + 1..)).for_each(|_| self.batch.push(Item::Leave));
-            let old = earlier[depth].remove(&node.name);
+        let mut previous = Previous::new(self.blobs, previous)?;
+        while let Some(walk::Entry { path, mut node }) = walk.next() {
+            self.leave_to(walk.depth() - usize::from(node.is_dir()), &mut previous);
             if node.is_dir() {
-                earlier.push(entries(old.and_then(|old| old.subtree))?);
-                self.batch.push(Item::Enter(Box::new(node)));
+                previous.enter(&node.name())?;
+                self.push(Item::Other(Step::Enter(Box::new(node))));
                 continue;
             }
-            if node.is_file() && !self.reuse(&node, old) {
-                let read = (walk.open_file(&node)).and_then(|it| self.file(&it, node.meta.size));
+            if node.is_file() {
+                let read = self.content(&walk, &mut node, &mut previous);
                 read.map_err(|error| walk::unreadable(&path, &error))?;
             }
-            self.batch.push(Item::Leaf(Box::new(node)));
+            self.push(Item::Other(Step::Leaf(Box::new(node))));
         }
-        (earlier.drain(1..)).for_each(|_| self.batch.push(Item::Leave));
-        Ok(is_intact)
+        self.leave_to(0, &mut previous);
+        Ok(previous.is_intact)
     }
 
-    /// Takes the chunks of `old`, if it is the same file, unchanged, and the repository still has all of them.
-    fn reuse(&mut self, node: &Node, old: Option<Node>) -> bool {
-        let facts = |it: &Node| (it.meta.size, it.meta.mtime, it.meta.ctime, it.meta.inode);
-        let same = old.filter(|old| old.is_file() && facts(old) == facts(node));
-        let Some(content) = same.and_then(|old| old.content) else {
-            return false;
-        };
-        if !(content.iter()).all(|id| self.blobs.has(**id, BlobType::Data)) {
-            return false;
+    fn leave_to(&mut self, depth: usize, previous: &mut Previous<'_>) {
+        while previous.depth() > depth {
+            previous.leave();
+            self.push(Item::Other(Step::Leave));
         }
-        (content.iter()).for_each(|id| self.batch.push(Item::Known(**id)));
-        self.blobs.session.advance(node.meta.size);
-        true
     }
 
-    fn file(&mut self, file: &File, size: u64) -> io::Result<()> {
+    /// Passes on the chunks of the walk's current file. The node has them already if the snapshot has left that out.
+    fn content(
+        &mut self,
+        walk: &Walk,
+        node: &mut Node,
+        previous: &mut Previous<'_>,
+    ) -> io::Result<()> {
+        let is_stored = |id: &DataId| self.blobs.has(**id, BlobType::Data);
+        if !node.content.iter().flatten().all(is_stored) {
+            return Err(io::Error::other(
+                "the repository has lost its data during the backup: try again",
+            ));
+        }
+        match (node.content.take()).or_else(|| previous.content(&node.name(), &node.meta)) {
+            Some(content) => self.known(&content, node.meta.size),
+            None => self.file(&walk.open_file(node)?, node.meta.size)?,
+        }
+        Ok(())
+    }
+}
+
+impl<T> Reader<'_, T> {
+    pub(super) fn push(&mut self, item: Item<Vec<u8>, T>) {
+        self.batch.push(item);
+    }
+
+    /// Passes on the chunks of a file of `size` bytes, which the repository has.
+    pub(super) fn known(&mut self, content: &[DataId], size: u64) {
+        (content.iter()).for_each(|id| self.push(Item::Known(**id)));
+        self.blobs.session.advance(size);
+    }
+
+    pub(super) fn file(&mut self, file: &File, size: u64) -> io::Result<()> {
         let found = match size >= MIN_HOLES && holes(&file.metadata()?).is_some() {
             true => self
                 .sparse(file, size)

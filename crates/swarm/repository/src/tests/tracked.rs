@@ -142,6 +142,7 @@ impl Served {
         let changes = self.volume().changes(Some(baseline.mark));
         let snapshot = tempfile::tempdir().unwrap();
         let source = Source::Directory {
+            cold: None,
             partial: Some(copy::make(live, snapshot.path(), baseline, changes)),
             shortcut: refreshed.shortcut.clone(),
             max_shrink: 50,

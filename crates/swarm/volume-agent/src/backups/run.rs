@@ -5,7 +5,7 @@ use super::job::{Job, Owner, Part};
 use super::safeguards;
 use super::turns::Turn;
 use super::unchanged::{LastBackup, LastBackups};
-use engine::{Engine, Snapshot, VolumeMark};
+use engine::{Engine, Snapshot, Stored, VolumeMark};
 use model::service::SERVICE_ID_LABEL;
 use model::volume::backup::{
     Access, News, Phase, Retention, RunError, Saved, SnapshotOptions, Stretch, Traffic,
@@ -13,7 +13,7 @@ use model::volume::backup::{
 };
 use model::{BackupRunId, Claim, ClaimState, Labels};
 use notation::error::with_causes;
-use repository::{Backup, Description, Made, OnProgress, Refreshed, Source};
+use repository::{Backup, ColdFiles, Description, Made, OnProgress, Refreshed, Source};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -99,8 +99,10 @@ struct Member {
     access: Access,
     turn: Arc<Turn>,
     labels: Labels,
-    /// What [`Member::refresh`] has stored before the snapshot. It is empty unless the volume's writes are tracked.
+    /// What [`Member::refresh`] has stored before the snapshot.
     refreshed: Refreshed,
+    /// The same, for a large volume without tracked writes.
+    cold: Option<ColdFiles>,
     /// See [`Description::idle`].
     idle: Option<(String, i64)>,
 }
@@ -119,8 +121,12 @@ impl Member {
         self.part.on_progress(Arc::clone(&self.turn))
     }
 
-    /// If the volume's writes are tracked, stores what has changed straight from the live volume, before the snapshot is taken.
-    async fn refresh(&self, engine: &Engine, swarm: &str) -> Result<Refreshed, String> {
+    /// Stores what it can straight from the live volume, before the snapshot is taken: the tracked writes, or the cold files.
+    async fn refresh(
+        &self,
+        engine: &Engine,
+        swarm: &str,
+    ) -> Result<(Refreshed, Option<ColdFiles>), String> {
         if let Identity::Claimed(claim) = &self.identity {
             safeguards::follow_failover(claim, swarm, &self.access).await?;
         }
@@ -128,7 +134,7 @@ impl Member {
         let find = move || Some((host.tracking_server(&name)?, host.volume(&name).ok()?));
         let found = isolation::plain::spawn_blocking(find).await;
         let Some((server, view)) = found.map_err(|error| error.to_string())? else {
-            return Ok(Refreshed::default());
+            return self.store_cold_files(engine).await;
         };
         let (access, live) = (self.access.clone(), view.volume.mountpoint);
         let refreshed = repository::refresh(access, server, live, self.on_progress());
@@ -136,7 +142,29 @@ impl Member {
         if refreshed.has_untracked_write {
             engine.note_untracked_write(&self.part.name);
         }
-        Ok(refreshed)
+        Ok((refreshed, None))
+    }
+
+    async fn store_cold_files(
+        &self,
+        engine: &Engine,
+    ) -> Result<(Refreshed, Option<ColdFiles>), String> {
+        let (host, name) = (engine.clone(), self.part.name.clone());
+        let found = isolation::plain::spawn_blocking(move || host.directory_with_cold_files(&name));
+        let Some(live) = found.await.map_err(|error| error.to_string())? else {
+            return Ok(Default::default());
+        };
+        let stored = repository::store_cold_files(self.access.clone(), live, self.on_progress());
+        let (refreshed, files) = stored.await.map_err(|error| error.text)?;
+        Ok((refreshed, Some(files)))
+    }
+
+    fn stored(&self) -> Stored {
+        match (&self.refreshed.baseline, &self.cold) {
+            (Some(baseline), _) => Stored::Blocks(baseline.clone()),
+            (None, Some(files)) => Stored::Files(files.versions.clone()),
+            (None, None) => Stored::Nothing,
+        }
     }
 }
 
@@ -176,6 +204,7 @@ impl Run {
                     turn: Arc::new(turn),
                     labels: Labels::new(),
                     refreshed: Refreshed::default(),
+                    cold: None,
                     idle: None,
                 });
             }
@@ -249,7 +278,7 @@ impl Run {
                 .while_wanted(member.refresh(engine, &self.swarm))
                 .await
             {
-                Some(Ok(refreshed)) => member.refreshed = refreshed,
+                Some(Ok(stored)) => (member.refreshed, member.cold) = stored,
                 Some(Err(error)) => member.end(None, Some(error)),
                 None => {}
             }
@@ -357,10 +386,7 @@ impl Run {
         members: &[Member],
         work: Arc<AtomicU64>,
     ) -> Result<Snapshot, String> {
-        let baseline = |it: &Member| it.refreshed.baseline.clone();
-        let volumes = members
-            .iter()
-            .map(|it| (it.part.name.clone(), baseline(it)));
+        let volumes = members.iter().map(|it| (it.part.name.clone(), it.stored()));
         let service = Some(self.snapshot.before_service.clone()).filter(|id| !id.is_empty());
         let before_in = service.map(|id| (SERVICE_ID_LABEL, id));
         let prepared = engine.prepare_partial_snapshot(
@@ -391,6 +417,7 @@ impl Run {
         let source = Source::Directory {
             partial: snapshot.partial_copy(name).cloned(),
             shortcut: member.refreshed.shortcut.clone(),
+            cold: (member.cold.clone()).map(|it| Box::new((it, snapshot.left_out(name)))),
             snapshot: snapshot.directory(name),
             live: Some(snapshot.live_directory(name)),
             max_shrink: self.retention(member).allowed_shrink(),

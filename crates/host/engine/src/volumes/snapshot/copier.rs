@@ -1,5 +1,6 @@
 //! The passes of a snapshot over its volumes. Everything here blocks.
 
+use super::Stored;
 use super::area::{Area, size};
 use crate::contents::FilesError;
 use rustix::mount::OpenTreeFlags;
@@ -11,10 +12,11 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use volume_copy::mirror::cold::{LeftOutFiles, Omission};
 use volume_copy::mirror::{
     self, BUFFER, Cloner, INODES, Partial, Receiver, Sender, Transfer, Written,
 };
-use volume_fs::changes::{Baseline, PartialCopy};
+use volume_fs::changes::PartialCopy;
 
 /// The name of a volume's content, and of its copy.
 pub(super) const CONTENT: &str = "_data";
@@ -81,12 +83,8 @@ fn below_cover(area: &Area, name: &str, paths: [PathBuf; 2]) -> (Option<OwnedFd>
 }
 
 impl Copier {
-    /// Prepares an empty copy. With a baseline, the copy leaves out the blocks that the baseline has.
-    pub(super) fn new(
-        area: &Area,
-        name: &str,
-        baseline: Option<Baseline>,
-    ) -> Result<Copier, FilesError> {
+    /// Prepares an empty copy. Unless it is made by reflinks, it leaves out what is stored.
+    pub(super) fn new(area: &Area, name: &str, stored: Stored) -> Result<Copier, FilesError> {
         let live = area.engine.volume(name)?.volume.mountpoint;
         let (mount, [live, directory]) = below_cover(area, name, [live, area.directory.clone()]);
         let make = |part| {
@@ -95,6 +93,11 @@ impl Copier {
         };
         let (root, inodes) = (make(CONTENT)?, make(INODES)?);
         let source = File::open(&live).map_err(|error| explain(name, error))?;
+        let (baseline, omission) = match stored {
+            Stored::Nothing => (None, Omission::default()),
+            Stored::Blocks(baseline) => (Some(baseline), Omission::default()),
+            Stored::Files(versions) => (None, Omission::of(versions)),
+        };
         let partial = baseline.map(|baseline| {
             let server = area.engine.tracking_server(name);
             let ended = || explain(name, io::Error::other("its server has ended: try again"));
@@ -105,7 +108,7 @@ impl Copier {
             true => Method::Reflinks(Cloner::new(root, inodes)),
             false => {
                 let (mut sender, receiver) = (Sender::default(), Receiver::new(root, inodes));
-                sender.partial = partial;
+                (sender.partial, sender.omission) = (partial, omission);
                 Method::Blocks(Box::new(sender), receiver)
             }
         };
@@ -162,6 +165,36 @@ impl Copier {
             directories: sender.directories_in(&copy)?,
             touched: partial.touched_since_baseline.clone(),
         }))
+    }
+
+    pub(super) fn cold_files(&self) -> usize {
+        match &self.method {
+            Method::Reflinks(_) => 0,
+            Method::Blocks(sender, _) => sender.omission.count(),
+        }
+    }
+
+    /// The cold files that the copy lacks after its last pass.
+    pub(super) fn left_out(&mut self, area: &Area) -> io::Result<LeftOutFiles> {
+        match &mut self.method {
+            Method::Blocks(sender, _) if !sender.omission.is_empty() => {
+                let copy = File::open(area.directory.join(&self.name).join(CONTENT))?;
+                std::mem::take(&mut sender.omission).finish(&copy)
+            }
+            _ => Ok(LeftOutFiles::new()),
+        }
+    }
+
+    /// The bytes that a copy has, or shares with the volume.
+    fn measure(&self) -> io::Result<u64> {
+        let root = File::open(&self.live)?;
+        match &self.method {
+            Method::Reflinks(_) => mirror::measure(&root),
+            Method::Blocks(sender, _) => match &sender.partial {
+                Some(partial) => Ok(partial.baseline.bytes),
+                None => sender.measure(&root),
+            },
+        }
     }
 
     pub(super) fn written(&mut self) -> &mut Written {
@@ -260,10 +293,7 @@ fn explain(name: &str, error: io::Error) -> io::Error {
 pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
     let (mut copied, mut shared) = (0, 0);
     for copier in copiers.iter() {
-        let bytes = match copier.partial() {
-            Some((partial, ..)) => Ok(partial.baseline.bytes),
-            None => File::open(&copier.live).and_then(|root| mirror::measure(&root)),
-        };
+        let bytes = copier.measure();
         let bytes = bytes.map_err(|error| explain(&copier.name, error))?;
         *(if copier.is_small() {
             &mut shared
@@ -300,7 +330,13 @@ pub(super) fn first_passes(copiers: &mut [Copier], area: &Area) -> Result<(), Fi
         let copied = mirror::converge(|| {
             let bytes = copier.pass(area, false)?;
             copier.allow_skipping(true);
-            Ok(bytes)
+            match &copier.method {
+                Method::Blocks(sender, _) if !copier.is_tracked() => {
+                    let goes_on = sender.has_much_left(&File::open(&copier.live)?, bytes)?;
+                    Ok(if goes_on { bytes } else { 0 })
+                }
+                _ => Ok(bytes),
+            }
         });
         copied.map_err(|error| explain(&copier.name, error))?;
     }

@@ -300,7 +300,10 @@ impl Shared {
         match self
             .engine
             .begin_snapshot(
-                volumes.into_iter().map(|name| (name, None)).collect(),
+                volumes
+                    .into_iter()
+                    .map(|name| (name, crate::Stored::Nothing))
+                    .collect(),
                 SnapshotOptions::default(),
                 work,
             )

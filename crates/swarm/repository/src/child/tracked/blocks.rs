@@ -237,8 +237,7 @@ impl BlockStore {
             let data = read(file, *block, size).map_err(unreadable)?;
             let id = packs::id_of(&data);
             let is_new = !stored.has(id, BlobType::Data);
-            let encoded =
-                is_new.then(|| packs::Encoder::new()?.encode(session, BlobType::Data, id, &data));
+            let encoded = is_new.then(|| packs::encode(session, BlobType::Data, id, &data));
             session.advance(data.len() as u64);
             Ok(Encoded {
                 block: *block,

@@ -115,7 +115,7 @@ impl<'a> TreeBuilder<'a> {
         at: Timestamp,
         snapshot: &mut SnapshotFile,
     ) -> Result<Catalog> {
-        let mut walk = Walk::new(self.session, root, None, at);
+        let mut walk = Walk::new(self.session, root, None, at, Default::default());
         while let Some(entry) = walk.next() {
             let (mut node, mut size) = (entry.node, Directory::default());
             self.close_down_to(walk.depth() - usize::from(node.is_dir()))?;
