@@ -382,6 +382,18 @@ proptest! {
                 // The state has converged, so other services' pending tasks are not caused by the write.
                 leave_out(&mut real, &compare(&before, &before), &own.as_deref().into_iter().collect());
                 real.notes = Vec::from_iter(notes(&before, &harness.store).into_iter().map(|it| it.text));
+                // A pause leaves no trace in the final state.
+                planned.notes.retain(|it| !it.contains(" would pause: "));
+                for note in planned.notes.extract_if(.., |it| it.contains(" would stay on ")) {
+                    let is_named = |task: &&Arc<model::Task>| {
+                        let node = task.placed_on().and_then(|id| harness.store.node(id));
+                        node.is_some_and(|node| {
+                            let service = &harness.service(&task.service).spec.name;
+                            note.starts_with(&format!("service {service} would stay on {} ", node.hostname()))
+                        })
+                    };
+                    prop_assert!(harness.store.tasks().filter(is_named).any(|it| it.is_wanted()), "{}", note);
+                }
                 // Copy the version from the plan, so that both describe the same state.
                 real.version = planned.version;
                 real.fails = planned.fails;
