@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 60] = [
+const REGRESSION_SEEDS: [u64; 61] = [
     249,
     302,
     343,
@@ -70,6 +70,7 @@ const REGRESSION_SEEDS: [u64; 60] = [
     9_200_000_172,
     9_200_000_305,
     9_200_000_476,
+    9_300_000_041,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

@@ -67,7 +67,15 @@ impl GradualDrains {
                     let mut here = tasks.iter().filter(|t| t.placed_on() == Some(&node.id));
                     let is_refill = here.all(|t| !t.is_wanted() && t.meta.changed != step.index)
                         && tasks.iter().any(|t| t.status.state == TaskState::Rejected);
-                    !is_restart && !is_refill && tasks.iter().any(|t| t.meta.version == step.index)
+                    // A job's next run stops all tasks of the earlier one, wherever they are.
+                    let is_next_run = view.service(service).is_some_and(|job| {
+                        let mut here = tasks.iter().filter(|t| t.placed_on() == Some(&node.id));
+                        job.spec.mode.is_job() && here.all(|t| t.spec_version != job.spec_version)
+                    });
+                    !is_restart
+                        && !is_refill
+                        && !is_next_run
+                        && tasks.iter().any(|t| t.meta.version == step.index)
                 })
             });
             let fresh = step.is_fresh(node.meta.changed);

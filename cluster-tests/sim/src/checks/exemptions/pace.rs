@@ -141,3 +141,27 @@ fn a_successor_of_another_spec_passes_a_slot_without_a_node_only_as_a_restart() 
         assert_verdict(verdict, is_accepted, "under parallelism 1");
     }
 }
+
+#[test]
+fn a_job_exceeds_the_parallelism_of_a_drain_only_for_its_next_run() {
+    for is_updated in [true, false] {
+        let mut job = spec("job", 2, UpdateOrder::StopFirst);
+        job.mode = Mode::ReplicatedJob {
+            max_concurrent: Some(2),
+            total_completions: Some(2),
+        };
+        let mut history = History::without_tasks(job);
+        for (id, slot) in [("first", 1), ("second", 2)] {
+            history.place(id, slot, DesiredState::Complete, TaskState::Running);
+        }
+        history.drain_start_first();
+        if is_updated {
+            history.update_image();
+        }
+        let changes = [("first", "third", 1), ("second", "fourth", 2)].map(|(old, new, slot)| {
+            let successor = history.create(new, slot, DesiredState::Ready);
+            [set_desired(old, DesiredState::Shutdown), successor]
+        });
+        assert_verdict(history.commit(changes.concat()), is_updated, "at once");
+    }
+}
