@@ -1,10 +1,10 @@
 //! Waits until a container's server accepts connections, or until it has no requests in progress.
 
 use super::{DataPlane, PlaneError};
-use crate::kernel::KernelContext;
 use crate::kernel::socket_counts::SocketCounts;
-use crate::kernel::{KernelError, Tcp};
+use crate::kernel::{KernelContext, KernelError, Tcp};
 use model::TaskId;
+use model::listening::EPHEMERAL_PORTS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -56,7 +56,9 @@ impl TaskSockets {
             return Ok(listed.ports.clone());
         }
         let (at, ports) = (Instant::now(), self.tcp.listening_for_others()?);
-        *last = counts.map(|counts| Listed {
+        // Such a port counts only if it stays open, and a reused list would make one for a single transfer seem to.
+        let has_ephemeral = ports.iter().any(|it| EPHEMERAL_PORTS.contains(it));
+        *last = counts.filter(|_| !has_ephemeral).map(|counts| Listed {
             at,
             counts,
             ports: ports.clone(),
@@ -160,5 +162,9 @@ mod tests {
         let _third = TcpListener::bind("0.0.0.0:82").unwrap();
         isolation::lock(&sockets.last).as_mut().unwrap().at -= LIST_LASTS;
         assert_eq!(ports(), [81, 82]);
+        for port in [40_000, 40_001] {
+            let _transfer = TcpListener::bind(("0.0.0.0", port)).unwrap();
+            assert_eq!(ports(), [81, 82, port]);
+        }
     }
 }
