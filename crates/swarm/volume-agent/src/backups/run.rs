@@ -103,6 +103,8 @@ struct Member {
     refreshed: Refreshed,
     /// The same, for a large volume without tracked writes.
     cold: Option<ColdFiles>,
+    /// Whether its writes were tracked when the run began.
+    had_server: bool,
     /// See [`Description::idle`].
     idle: Option<(String, i64)>,
 }
@@ -122,11 +124,7 @@ impl Member {
     }
 
     /// Stores what it can straight from the live volume, before the snapshot is taken: the tracked writes, or the cold files.
-    async fn refresh(
-        &self,
-        engine: &Engine,
-        swarm: &str,
-    ) -> Result<(Refreshed, Option<ColdFiles>), String> {
+    async fn refresh(&mut self, engine: &Engine, swarm: &str) -> Result<(), String> {
         if let Identity::Claimed(claim) = &self.identity {
             safeguards::follow_failover(claim, swarm, &self.access).await?;
         }
@@ -136,27 +134,33 @@ impl Member {
         let Some((server, view)) = found.map_err(|error| error.to_string())? else {
             return self.store_cold_files(engine).await;
         };
+        self.had_server = true;
         let (access, live) = (self.access.clone(), view.volume.mountpoint);
         let refreshed = repository::refresh(access, server, live, self.on_progress());
-        let refreshed = refreshed.await.map_err(|error| error.text)?;
-        if refreshed.has_untracked_write {
+        self.refreshed = refreshed.await.map_err(|error| error.text)?;
+        if self.refreshed.has_untracked_write {
             engine.note_untracked_write(&self.part.name);
         }
-        Ok((refreshed, None))
+        Ok(())
     }
 
-    async fn store_cold_files(
-        &self,
-        engine: &Engine,
-    ) -> Result<(Refreshed, Option<ColdFiles>), String> {
+    /// Whether tracking has begun during the run, with a task that the leader takes for older than the backup.
+    async fn has_got_server(&self, engine: &Engine) -> bool {
+        let (host, name) = (engine.clone(), self.part.name.clone());
+        let has_server = move || host.tracking_server(&name).is_some();
+        !self.had_server && matches!(isolation::plain::spawn_blocking(has_server).await, Ok(true))
+    }
+
+    async fn store_cold_files(&mut self, engine: &Engine) -> Result<(), String> {
         let (host, name) = (engine.clone(), self.part.name.clone());
         let found = isolation::plain::spawn_blocking(move || host.directory_with_cold_files(&name));
         let Some(live) = found.await.map_err(|error| error.to_string())? else {
-            return Ok(Default::default());
+            return Ok(());
         };
         let stored = repository::store_cold_files(self.access.clone(), live, self.on_progress());
         let (refreshed, files) = stored.await.map_err(|error| error.text)?;
-        Ok((refreshed, Some(files)))
+        (self.refreshed, self.cold) = (refreshed, Some(files));
+        Ok(())
     }
 
     fn stored(&self) -> Stored {
@@ -205,6 +209,7 @@ impl Run {
                     labels: Labels::new(),
                     refreshed: Refreshed::default(),
                     cold: None,
+                    had_server: false,
                     idle: None,
                 });
             }
@@ -273,14 +278,9 @@ impl Run {
         for member in &mut members {
             member.idle = last.idle(&member.part.name);
             last.note(engine, &member.part.name, None);
-            match member
-                .part
-                .while_wanted(member.refresh(engine, &self.swarm))
-                .await
-            {
-                Some(Ok(stored)) => (member.refreshed, member.cold) = stored,
-                Some(Err(error)) => member.end(None, Some(error)),
-                None => {}
+            let part = Arc::clone(&member.part);
+            if let Some(Err(error)) = part.while_wanted(member.refresh(engine, &self.swarm)).await {
+                member.end(None, Some(error));
             }
         }
         members.retain(|it| it.part.is_open());
@@ -327,7 +327,10 @@ impl Run {
             } = &member.refreshed;
             let mark =
                 (shortcut.as_ref().map(|it| it.mark)).or(baseline.as_ref().map(|it| it.mark));
-            saved.stretch = mark.map_or(Some(Stretch::UNTRACKED), |_| stretch);
+            saved.stretch = match mark.is_some() || member.has_got_server(engine).await {
+                true => stretch,
+                false => Some(Stretch::UNTRACKED),
+            };
             let Some((counts, error)) = member
                 .part
                 .while_wanted(self.follow_up(&member, backup))

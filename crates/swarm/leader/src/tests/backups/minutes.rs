@@ -17,6 +17,10 @@ fn shop(labels: &[(&str, &str)]) -> Harness {
 
 /// Ends the runs of this many minutes. Returns the minute of each, with `+` for each further volume and `r` if it is read back.
 fn runs(h: &mut Harness, minutes: u32, stretch: Option<Stretch>) -> String {
+    runs_with(h, minutes, &|_| stretch)
+}
+
+fn runs_with(h: &mut Harness, minutes: u32, stretch: &dyn Fn(&str) -> Option<Stretch>) -> String {
     let mut all = Vec::new();
     for minute in 0..minutes {
         while let Some(Order::Volumes {
@@ -30,7 +34,7 @@ fn runs(h: &mut Harness, minutes: u32, stretch: Option<Stretch>) -> String {
             for (claim, _) in volumes {
                 let saved = Some(Saved {
                     id: "a".repeat(64),
-                    stretch,
+                    stretch: stretch(&claim.volume),
                     ..Saved::default()
                 });
                 h.tell_backup(&claim.volume, News::Ended { saved, error: None });
@@ -61,6 +65,29 @@ fn a_stack_is_saved_as_one_each_minute_unless_its_node_reports_a_cost() {
         None,
         "0.6.0 has no such field"
     );
+}
+
+#[test]
+fn a_volume_whose_task_was_away_at_a_backup_is_saved_with_its_stack_again() {
+    let mut h = shop(&[(BACKUP_LABEL, "every=auto")]);
+    runs(&mut h, 12, None);
+    let untracked = |volume: &str| (volume == "files").then_some(Stretch::UNTRACKED);
+    assert_eq!(runs_with(&mut h, 3, &untracked), "0+ 1 2");
+    let restart = |h: &mut Harness| {
+        let service = h.store.service_by_name("files").unwrap().id.clone();
+        let tasks = h
+            .store
+            .tasks_of_service(&service)
+            .filter(|it| it.is_wanted());
+        let write = Write::RestartTasks(tasks.map(|it| it.id.clone()).collect());
+        h.execute(write).unwrap();
+        h.settle();
+    };
+    // The run that has begun before the restart lacks it.
+    restart(&mut h);
+    assert_eq!(runs_with(&mut h, 4, &untracked), "0 1+ 2 3");
+    restart(&mut h);
+    assert_eq!(runs(&mut h, 4, None), "0 1+ 2+ 3+");
 }
 
 #[test]

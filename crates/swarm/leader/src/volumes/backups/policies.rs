@@ -100,20 +100,17 @@ impl<'a> Writers<'a> {
         let Some((stack, first)) = tied.first().and_then(|first| of_first(first)) else {
             return Vec::new();
         };
-        let kind = |it: &ClaimBackups| {
-            let is_untracked = it
-                .stretch()
-                .is_some_and(|it| it.by == StretchedBy::Untracked);
-            (it.policy.every, it.policy.is_auto, is_untracked)
-        };
+        let kind = |it: &ClaimBackups| (it.policy.every, it.policy.is_auto);
         let is_alike = |it: &ClaimBackups| {
             kind(it) == kind(first) && it.policy.snapshot == first.policy.snapshot
         };
+        let untracked = tied.iter().find_map(|it| self.is_untracked(view, it));
         let joins = |claim: &&Claim| {
             let failed_over = failed_over_at(claim);
             let is_sound =
                 |it: &ClaimBackups| it.failure.iter().all(|it| Some(it.at) <= failed_over);
             (claim.backups.as_ref()).is_some_and(|it| is_sound(it) && is_alike(it))
+                && (untracked.zip(self.is_untracked(view, claim))).is_none_or(|it| it.0 == it.1)
                 && claim.node == tied[0].node
                 && view.stack_owns(stack, claim)
         };
@@ -136,6 +133,23 @@ impl<'a> Writers<'a> {
             }
         }
         groups
+    }
+
+    /// Whether the volume's writes were untracked at its last backup. Tracking begins with a task, so that is unknown if one
+    /// has started since. Such a volume is saved with all others: it may have writes that belong to theirs.
+    fn is_untracked(&self, view: &Store, claim: &Claim) -> Option<bool> {
+        let backups = claim.backups.as_ref()?;
+        if (backups.stretch()).is_none_or(|it| it.by != StretchedBy::Untracked) {
+            return Some(false);
+        }
+        let last = backups.last_good.as_ref()?.at;
+        let has_started = |task: &Task| {
+            let starting =
+                (task.status.state >= TaskState::Starting).then_some(task.status.timestamp);
+            task.placed_on() == Some(&claim.node) && task.running_at.or(starting) > Some(last)
+        };
+        let mut tasks = (self.slots_of(claim)).flat_map(|it| view.tasks_of_service(&it.service.id));
+        (!tasks.any(|it| has_started(it))).then_some(true)
     }
 
     /// The volumes of the stacks in which a volume is failing over, or has done so and still lacks its task.
