@@ -94,13 +94,17 @@ impl Leader {
             let error = ControlError::FailedPrecondition(text.into());
             return reply(step, token, Err(error));
         }
+        // A request and its retries end together, or one could be refused while another is committed.
+        let first = (self.addresses.probes.0.iter()).find(|it| it.request.id == request.id);
+        let (node, until) =
+            first.map_or((node, step.now + LIMIT), |it| (it.node.clone(), it.until));
         self.addresses.concerned.insert(node.clone());
         self.addresses.probes.0.push(Probe {
             node,
             spec,
             token,
             request,
-            until: step.now + LIMIT,
+            until,
             owner: None,
         });
         self.send_addresses(step);

@@ -218,6 +218,10 @@ impl Leader {
             RoutingWrite::AddAddress(spec) if spec.is_on_link() => spec,
             _ => return None,
         };
+        // The address was found free for the original of this retry.
+        if (self.requests.waiting.values()).any(|it| it.request == request.id) {
+            return None;
+        }
         let mut context = RequestContext {
             proposed_networks: &self.requests.networks,
             now: step.now,

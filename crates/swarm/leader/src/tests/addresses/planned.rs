@@ -68,3 +68,42 @@ fn an_address_that_another_machine_has_is_refused() {
     h.execute(add(ADDRESS, "")).unwrap();
     assert_eq!(h.store.cluster().unwrap().routing.addresses.len(), 2);
 }
+
+#[test]
+fn a_request_and_its_retry_get_the_same_answer() {
+    let mut h = current(&["a"]);
+    let send = |h: &mut Harness, token| {
+        let write = request(RoutingWrite::AddAddress(AddressSpec {
+            address: ADDRESS.parse().unwrap(),
+            ..AddressSpec::default()
+        }));
+        let request = WriteRequest {
+            id: RequestId(9000),
+            actor: model::Actor::root().into(),
+            write,
+            retry_after: None,
+        };
+        let token = RequestToken(token);
+        h.step(Input::Request { token, request });
+        token
+    };
+    agent(&mut h, "a").stuck = true;
+    let first = send(&mut h, 9001);
+    h.advance(3 * SECOND);
+    let retry = send(&mut h, 9002);
+    h.advance(2 * SECOND);
+    assert!(h.replies[&first].is_err() && h.replies[&retry].is_err());
+
+    // The retry arrives after the probe, and before the commit.
+    let first = send(&mut h, 9003);
+    let (session, status) = (h.session("a"), h.agents["a"].router_status());
+    let node = "a".into();
+    h.step(Input::RouterStatus {
+        node,
+        session,
+        status,
+    });
+    let retry = send(&mut h, 9004);
+    h.advance(6 * SECOND);
+    assert!(h.replies[&first].is_ok() && h.replies[&retry].is_ok());
+}
