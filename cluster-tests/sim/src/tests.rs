@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 61] = [
+const REGRESSION_SEEDS: [u64; 63] = [
     249,
     302,
     343,
@@ -71,6 +71,8 @@ const REGRESSION_SEEDS: [u64; 61] = [
     9_200_000_305,
     9_200_000_476,
     9_300_000_041,
+    9_300_000_290,
+    9_300_000_589,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

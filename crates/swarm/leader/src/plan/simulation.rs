@@ -5,7 +5,10 @@ use crate::Limits;
 use crate::agenda::Agenda;
 use crate::loops::{self, Decided};
 use model::id::ID_BYTES;
-use model::{Change, IdSource, Proposal, ServiceId, SlotKey, Task, TaskId, Timestamp};
+use model::{
+    Change, DesiredState, IdSource, Proposal, ServiceId, SlotKey, Task, TaskId, TaskState,
+    Timestamp,
+};
 use std::collections::BTreeSet;
 use store::{Changed, Dirty, Event, Store};
 
@@ -45,6 +48,14 @@ fn serves(view: &Store, task: &Task) -> bool {
     node.is_some_and(|node| crate::facts::serves(task, node))
 }
 
+fn is_job(task: &Task) -> bool {
+    task.desired == DesiredState::Complete
+}
+
+fn slot_of(task: &Task) -> (ServiceId, SlotKey) {
+    (task.service.clone(), task.slot_key())
+}
+
 /// A copy of the state with its own clock.
 pub(crate) struct Simulation<'a> {
     pub(crate) now: Timestamp,
@@ -55,6 +66,8 @@ pub(crate) struct Simulation<'a> {
     loop_state: loops::LoopState,
     /// The tasks that changed since the agents last ran.
     changed_tasks: BTreeSet<TaskId>,
+    /// The slots of the jobs that do not complete.
+    kept_jobs: BTreeSet<(ServiceId, SlotKey)>,
     /// What is left of [`MAX_NEW_SLOTS`].
     pub(crate) room: u64,
     /// Counts towards [`MAX_TASK_VISITS`].
@@ -79,6 +92,7 @@ impl Simulation<'_> {
             dirty: Dirty::everything(),
             loop_state: loops::LoopState::default(),
             changed_tasks: state.tasks().map(|task| task.id.clone()).collect(),
+            kept_jobs: BTreeSet::new(),
             room: MAX_NEW_SLOTS,
             visits: 0,
             interrupted: BTreeSet::new(),
@@ -86,13 +100,19 @@ impl Simulation<'_> {
         }
     }
 
-    /// Leaves the jobs that have a node as they are, instead of completing them.
+    /// Keeps the jobs that have a node running, and the tasks that replace them, instead of completing them.
     pub(crate) fn keep_jobs_running(&mut self) {
-        let state = &*self.state;
-        self.changed_tasks.retain(|id| {
-            let task = state.task(id).filter(|it| it.placed_on().is_some());
-            task.is_none_or(|it| it.desired != model::DesiredState::Complete)
-        });
+        let jobs = self.state.tasks().filter(|it| is_job(it));
+        let running = jobs.filter(|it| it.placed_on().is_some() && !it.status.state.is_terminal());
+        self.kept_jobs = running.map(|it| slot_of(it)).collect();
+    }
+
+    fn is_kept_running(&self, id: &TaskId) -> bool {
+        self.state.task(id).is_some_and(|task| {
+            is_job(task)
+                && task.status.state == TaskState::Running
+                && self.kept_jobs.contains(&slot_of(task))
+        })
     }
 
     /// Runs until the state converges. If that is too much work, returns the passes after which it stopped.
@@ -114,7 +134,8 @@ impl Simulation<'_> {
                 return Some(pass);
             }
             let decided = self.decide();
-            let changed_tasks = std::mem::take(&mut self.changed_tasks);
+            let mut changed_tasks = std::mem::take(&mut self.changed_tasks);
+            changed_tasks.retain(|id| !self.is_kept_running(id));
             let reports = agents::reports(self.state, self.now, &changed_tasks);
             let moved = !reports.is_empty() || decided;
             if !reports.is_empty() {

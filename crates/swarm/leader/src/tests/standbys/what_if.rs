@@ -269,6 +269,34 @@ fn tasks_are_replaced_as_their_specs_say() {
 }
 
 #[test]
+fn a_job_keeps_the_room_that_it_gets_after_the_loss() {
+    let reserving = |spec: &ServiceSpec, cpus: i64| {
+        changed(spec, |task| {
+            task.container.image = "endless".into();
+            let resources = task.resources.get_or_insert_default();
+            resources.reservations.get_or_insert_default().nano_cpus = cpus * 1_000_000_000;
+        })
+    };
+    let filler = |node, cpus| reserving(&on(&replicated(&format!("on-{node}"), 1), node), cpus);
+    let once = Mode::ReplicatedJob {
+        max_concurrent: Some(1),
+        total_completions: Some(1),
+    };
+    let mut s = Swarm::with(AUTO);
+    s.h.start(filler("a", 64));
+    let on_b = s.h.start(filler("b", 64));
+    s.h.start(reserving(&spec("batch", once), 30));
+    s.h.start(reserving(&replicated("web", 1), 30));
+    s.h.update(&on_b, filler("b", 30)).unwrap();
+    s.h.advance(30 * SECOND);
+    let effect = s.first_effect("web");
+    assert!(
+        effect.needs_person && effect.reason.contains("finds no room"),
+        "{effect:?}"
+    );
+}
+
+#[test]
 fn a_new_canary_that_replaces_the_last_task_stops_its_service() {
     use model::service::{UpdateConfig, UpdateOrder};
     for (order, stops) in [
