@@ -5,6 +5,7 @@ use super::rank::{self, Load, Said};
 use crate::requests::reply;
 use crate::{Leader, Output, RequestToken, Step};
 use model::address::{AddressSpec, FloatingAddress, HeldAddress, MAX_ADDRESSES, ProbedAddress};
+use model::change::RequestId;
 use model::control::{ControlError, WriteRequest};
 use model::{NodeId, Timestamp};
 use std::time::Duration;
@@ -30,6 +31,16 @@ struct Probe {
 }
 
 impl Probes {
+    fn of(&self, request: RequestId) -> Option<&Probe> {
+        self.0.iter().find(|it| it.request.id == request)
+    }
+
+    /// The probe that a retry of this request joins. They end together, or one could be refused while the other is committed.
+    pub(crate) fn awaited_by(&self, request: RequestId) -> Option<(NodeId, AddressSpec)> {
+        self.of(request)
+            .map(|it| (it.node.clone(), it.spec.clone()))
+    }
+
     pub(super) fn due(&self) -> Option<Timestamp> {
         self.0.iter().map(|it| it.until).min()
     }
@@ -94,10 +105,8 @@ impl Leader {
             let error = ControlError::FailedPrecondition(text.into());
             return reply(step, token, Err(error));
         }
-        // A request and its retries end together, or one could be refused while another is committed.
-        let first = (self.addresses.probes.0.iter()).find(|it| it.request.id == request.id);
-        let (node, until) =
-            first.map_or((node, step.now + LIMIT), |it| (it.node.clone(), it.until));
+        let original = self.addresses.probes.of(request.id);
+        let until = original.map_or(step.now + LIMIT, |it| it.until);
         self.addresses.concerned.insert(node.clone());
         self.addresses.probes.0.push(Probe {
             node,

@@ -218,6 +218,9 @@ impl Leader {
             RoutingWrite::AddAddress(spec) if spec.is_on_link() => spec,
             _ => return None,
         };
+        if let Some(probe) = self.addresses.probes.awaited_by(request.id) {
+            return Some(probe);
+        }
         // The address was found free for the original of this retry.
         if (self.requests.waiting.values()).any(|it| it.request == request.id) {
             return None;

@@ -91,8 +91,12 @@ fn a_request_and_its_retry_get_the_same_answer() {
     let first = send(&mut h, 9001);
     h.advance(3 * SECOND);
     let retry = send(&mut h, 9002);
+    // Without a node that could probe, a new request would be committed at once.
+    edit_node(&mut h, "a", |spec| spec.availability = Availability::Drain);
+    let last = send(&mut h, 9005);
     h.advance(2 * SECOND);
-    assert!(h.replies[&first].is_err() && h.replies[&retry].is_err());
+    assert!([first, retry, last].iter().all(|it| h.replies[it].is_err()));
+    edit_node(&mut h, "a", |spec| spec.availability = Availability::Active);
 
     // The retry arrives after the probe, and before the commit.
     let first = send(&mut h, 9003);
