@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 63] = [
+const REGRESSION_SEEDS: [u64; 69] = [
     249,
     302,
     343,
@@ -73,6 +73,12 @@ const REGRESSION_SEEDS: [u64; 63] = [
     9_300_000_041,
     9_300_000_290,
     9_300_000_589,
+    9_400_000_199,
+    9_400_000_284,
+    9_400_000_483,
+    9_400_000_499,
+    9_400_000_551,
+    9_400_000_618,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

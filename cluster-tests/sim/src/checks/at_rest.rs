@@ -2,7 +2,7 @@
 
 use super::super::world::World;
 use super::super::{HOSTS, MANAGERS};
-use super::placement::{can_accept, copies, most_per_node, satisfies};
+use super::placement::{can_accept, copies, most_per_node, must_leave, satisfies};
 use super::secrets_and_configs::needed;
 use super::updates::{is_dirty, order_of};
 use super::{balance, canaries};
@@ -10,7 +10,7 @@ use leader::{Input, Leader, Limits, Output, SessionId};
 use model::network::{Fact, FactKey};
 use model::node::NodeState;
 use model::service::{Mode, Service, UpdateOrder, UpdateState};
-use model::task::RestartCondition;
+use model::task::{ReplaceReason, RestartCondition};
 use model::{DesiredState, Node, SlotKey, Task, TaskState, Timestamp, secret_or_config};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -289,7 +289,13 @@ impl AtRest<'_> {
         let limit = if attempts > 0 { attempts + 1 } else { limit };
         // An update under way reads its progress from the first task that ran.
         let under_way = self.state().is_some_and(|state| state.is_under_way());
-        let limit = limit.max(1) + i64::from(under_way);
+        // While a task has yet to move, one that was stopped shows that its slot is out of service.
+        let is_due =
+            |t: &Arc<Task>| t.is_wanted() && (t.replace.is_some() || must_leave(self.view, t));
+        let last_run = tasks.iter().rfind(|t| t.running_at.is_some());
+        let is_out = last_run.is_some_and(|t| t.status.state == TaskState::Shutdown)
+            && self.view.tasks_of_service(&self.service.id).any(is_due);
+        let limit = limit.max(1) + i64::from(under_way || is_out);
         if history as i64 > limit - 1 {
             let kept: Vec<_> = tasks
                 .iter()
@@ -380,9 +386,16 @@ impl AtRest<'_> {
             return Err(format!("its update hangs: {status:?}"));
         }
         let marked = self.view.tasks_of_service(&self.service.id);
+        // A rebalance gives no task the spec of a paused update.
+        let stays = |t: &Task| {
+            t.replace == Some(ReplaceReason::Rebalance)
+                && self.is_paused()
+                && is_dirty(self.service, t)
+                && !self.view.may_copy(t)
+        };
         let marked = marked
             .into_iter()
-            .find(|t| t.is_wanted() && t.may_run() && t.replace.is_some());
+            .find(|t| t.is_wanted() && t.may_run() && t.replace.is_some() && !stays(t));
         match marked {
             Some(task) if !outcomes.iter().any(held_up) && !self.service.spec.auto_rebalance => {
                 Err(format!("task {} was to be replaced, and is not", task.id))

@@ -119,12 +119,17 @@ impl Balance {
     }
 }
 
-/// Whether a host that could take the task has less to carry than `from`.
-fn has_emptier_host(view: &Store, service: &Service, from: &NodeId) -> bool {
+/// Whether a host that could take the task has less to carry than `from`, once other services' marked tasks have left it.
+pub(super) fn has_emptier_host(view: &Store, service: &Service, from: &NodeId) -> bool {
     let size = |node: &NodeId| -> u64 {
         let tasks = view
             .tasks()
-            .filter(|it| it.is_wanted() && it.may_run() && it.placed_on() == Some(node));
+            .filter(|it| it.is_wanted() && it.may_run() && it.placed_on() == Some(node))
+            .filter(|it| {
+                node == from
+                    || it.service == service.id
+                    || it.replace != Some(ReplaceReason::Rebalance)
+            });
         tasks
             .map(|it| scheduler::size_of_task(view, &it.service))
             .sum()

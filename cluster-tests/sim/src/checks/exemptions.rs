@@ -1,5 +1,6 @@
 //! Each rule that was widened for a seed has a history just inside its exemption, and one just outside.
 
+mod moves;
 mod pace;
 
 use super::balance::Balance;

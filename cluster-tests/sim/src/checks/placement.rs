@@ -78,6 +78,14 @@ pub(super) fn satisfies(spec: &TaskSpec, node: &Node) -> bool {
     constraint::parse_all(constraints).is_ok_and(|all| all.iter().all(|c| c.matches(node)))
 }
 
+/// Whether the task's node is drained, or no longer satisfies its constraints.
+pub(super) fn must_leave(view: &Store, task: &Task) -> bool {
+    let node = task.placed_on().and_then(|id| view.node(id));
+    node.is_some_and(|it| {
+        it.spec.availability == model::Availability::Drain || !satisfies(&task.spec, it)
+    })
+}
+
 pub(super) fn most_per_node(spec: &TaskSpec) -> u64 {
     spec.placement.as_ref().map_or(0, |p| p.max_replicas)
 }

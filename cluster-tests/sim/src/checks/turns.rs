@@ -63,10 +63,11 @@ impl GradualDrains {
                     // A task that has exited is replaced at once, also beside one that is still to stop.
                     let is_restart = changed
                         .any(|t| matches!(t.status.state, TaskState::Complete | TaskState::Failed));
-                    // Its task was stopped earlier, for a successor that has failed. Another one takes nothing off the node.
+                    // Its task was stopped earlier, for a successor that has failed or has no node. Another one takes nothing off the node.
                     let mut here = tasks.iter().filter(|t| t.placed_on() == Some(&node.id));
                     let is_refill = here.all(|t| !t.is_wanted() && t.meta.changed != step.index)
-                        && tasks.iter().any(|t| t.status.state == TaskState::Rejected);
+                        && (tasks.iter())
+                            .any(|t| t.status.state == TaskState::Rejected || t.is_refused());
                     // A job's next run stops all tasks of the earlier one, wherever they are.
                     let is_next_run = view.service(service).is_some_and(|job| {
                         let mut here = tasks.iter().filter(|t| t.placed_on() == Some(&node.id));

@@ -257,11 +257,9 @@ pub(super) fn yields_its_turn(
     };
     if !is_restart {
         let moves = |old: &Arc<Task>| {
-            let node = old.placed_on().and_then(|it| view.node(it));
             old.is_wanted()
                 && old.status.state == TaskState::Running
-                && (old.spec == new.spec
-                    || node.is_some_and(|it| it.spec.availability == Availability::Drain))
+                && (old.spec == new.spec || super::placement::must_leave(view, old))
         };
         return new.is_refused() && tasks.iter().any(moves);
     }

@@ -1,0 +1,136 @@
+//! The exemptions for tasks that move, or wait to.
+
+use super::*;
+use crate::checks::balance::has_emptier_host;
+use crate::checks::updates::yields_its_turn;
+use model::SlotKey;
+
+fn refuse(task: &str) -> Change {
+    let mut status = TaskStatus::new(TaskState::Pending, NOW, "");
+    status.error = "no suitable node".into();
+    let id = task.into();
+    Change::SetTaskStatus { id, status }
+}
+
+fn mark(task: &str, reason: ReplaceReason) -> Change {
+    let (id, reason) = (task.into(), Some(reason));
+    Change::SetReplace { id, reason }
+}
+
+#[test]
+fn a_drain_fills_a_second_slot_only_if_its_task_was_stopped_for_one_without_a_node() {
+    for is_stopped in [true, false] {
+        let mut history = History::new(spec("web", 2, UpdateOrder::StartFirst));
+        history.place("other", 2, DesiredState::Running, TaskState::Running);
+        history.drain_start_first();
+        let successor = history.create("refused", 1, DesiredState::Running);
+        let mut changes = vec![successor, refuse("refused")];
+        changes.extend(is_stopped.then(|| set_desired("first", DesiredState::Shutdown)));
+        history.commit(changes).unwrap();
+        let next = history.create("next", 2, DesiredState::Running);
+        history.commit(vec![next]).unwrap();
+        let withdrawal = set_desired("refused", DesiredState::Shutdown);
+        let again = history.create("again", 1, DesiredState::Running);
+        let verdict = history.commit(vec![withdrawal, again]);
+        assert_verdict(verdict, is_stopped, "2 ");
+    }
+}
+
+#[test]
+fn an_update_passes_a_slot_without_a_node_only_if_its_task_must_leave() {
+    for (role, is_accepted) in [(Role::Manager, true), (Role::Worker, false)] {
+        let mut web = spec("web", 1, UpdateOrder::StartFirst);
+        constrain(&mut web, "node.role==worker");
+        let mut history = History::new(web);
+        history.update_image();
+        let third = history.create("third", 1, DesiredState::Running);
+        history.commit(vec![third, refuse("third")]).unwrap();
+        let id = "a".into();
+        history
+            .commit(vec![Change::SetNodeRole { id, role }])
+            .unwrap();
+        let yields = yields_its_turn(&history.store, &SERVICE.into(), &SlotKey::Replica(1), false);
+        assert_eq!(yields, is_accepted);
+    }
+}
+
+#[test]
+fn a_task_stays_marked_for_a_rebalance_only_if_it_cannot_keep_its_spec() {
+    for has_other_mounts in [true, false] {
+        let mut next = spec("web", 1, UpdateOrder::StartFirst);
+        let mut history = History::new(next.clone());
+        let container = &mut Arc::make_mut(&mut next.task).container;
+        container.image = "next".into();
+        container
+            .mounts
+            .extend(has_other_mounts.then(|| model::container::Mount {
+                kind: model::container::MountKind::Tmpfs(Default::default()),
+                source: String::new(),
+                target: "/tmp".into(),
+                read_only: false,
+                consistency: String::new(),
+            }));
+        history.update(next);
+        history.set_update_state(UpdateState::Updating).unwrap();
+        let _ = history.set_update_state(UpdateState::Paused);
+        (history.commit(vec![mark("first", ReplaceReason::Rebalance)])).unwrap();
+        assert_verdict(history.at_rest(), has_other_mounts, "was to be replaced");
+    }
+}
+
+#[test]
+fn a_slot_keeps_a_further_stopped_task_only_while_another_has_yet_to_move() {
+    for is_due in [true, false] {
+        let mut history = History::without_tasks(spec("web", 2, UpdateOrder::StartFirst));
+        history.place("other", 2, DesiredState::Running, TaskState::Running);
+        for id in ["1", "2", "3", "4", "5"] {
+            history.place(id, 1, DesiredState::Running, TaskState::Running);
+            let stop = set_desired(id, DesiredState::Shutdown);
+            let _ = history.commit(vec![stop, set_state(id, TaskState::Shutdown)]);
+        }
+        let mut changes = vec![history.create("next", 1, DesiredState::Running)];
+        changes.extend(is_due.then(|| mark("other", ReplaceReason::Restart)));
+        history.commit(changes).unwrap();
+        let what = history.at_rest().unwrap_err();
+        assert_eq!(what.contains("keeps more tasks"), !is_due, "{what}");
+    }
+}
+
+#[test]
+fn a_request_moves_a_task_to_an_equally_full_host_only_if_another_leaves_that() {
+    for does_leave in [true, false] {
+        let mut history = History::new(spec("web", 1, UpdateOrder::StartFirst));
+        let (id, spec) = ("api".into(), spec("api", 1, UpdateOrder::StartFirst).into());
+        history
+            .commit(vec![Change::CreateService { id, spec }])
+            .unwrap();
+        let status = |state| TaskStatus::new(state, NOW, "");
+        let Change::CreateTask(new) = history.create("other", 1, DesiredState::Running) else {
+            unreachable!("it creates a task");
+        };
+        let changes = vec![
+            Change::CreateTask(NewTask {
+                service: "api".into(),
+                spec_version: history.store.index(),
+                ..new
+            }),
+            Change::AttachTask {
+                id: "other".into(),
+                attachments: Vec::new(),
+                status: status(TaskState::Pending),
+            },
+            Change::AssignTask {
+                id: "other".into(),
+                node: "b".into(),
+                generic: Vec::new(),
+                status: status(TaskState::Assigned),
+            },
+        ];
+        history.commit(changes).unwrap();
+        if does_leave {
+            let _ = history.commit(vec![mark("other", ReplaceReason::Rebalance)]);
+        }
+        let has_one = has_emptier_host(&history.store, history.service(), &"a".into());
+        assert_eq!(has_one, does_leave);
+    }
+}
