@@ -9,7 +9,7 @@ pub(crate) mod order;
 mod settle;
 pub(crate) mod trial;
 
-pub(crate) use budget::{Budget, Step};
+pub(crate) use budget::{Budget, Step, awaits_successor};
 pub(crate) use settle::settle;
 
 use crate::plan::{Member, PlacementState, ServicePlan, Start};

@@ -67,7 +67,10 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
         // Stable tasks that keep failing must not delay the canaries, which may be their fix.
         let counts = |plan: &ServicePlan<'_>, slot: &SlotKey| {
             let changes = |m: &Member| m.dirty || m.is_marked() || m.is_leaving();
-            !plan.is_stable(slot) || plan.slots[slot].iter().any(changes)
+            let members = &plan.slots[slot];
+            !plan.is_stable(slot)
+                || members.iter().any(changes)
+                || replace::awaits_successor(members)
         };
         replace::advance(ctx, plan, first, counts);
     }

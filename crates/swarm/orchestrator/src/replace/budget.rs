@@ -203,6 +203,16 @@ impl Budget {
     }
 }
 
+/// Whether a planned step has stopped the slot's task, and the first attempt to succeed it is still starting.
+pub(crate) fn awaits_successor(members: &[Member]) -> bool {
+    let [earlier @ .., new] = members else {
+        return false;
+    };
+    let is_first = new.start_after.is_none() && !earlier.last().is_some_and(has_ended_by_itself);
+    let is_starting = new.is_wanted() && !new.has_run() && !new.is_refused();
+    is_first && is_starting && (new.predecessor.is_some() || was_stopped_on_purpose(members))
+}
+
 fn has_ended_by_itself(member: &Member) -> bool {
     matches!(
         member.state(),

@@ -1,6 +1,6 @@
 //! Updates that wait for promotion.
 
-use super::world::{constraints, image};
+use super::world::{Behaviour, constraints, image};
 use super::{SECOND, World, config, restart};
 use model::canary::CanaryState;
 use model::dependency::{Condition, Dependency};
@@ -126,6 +126,20 @@ fn a_task_comes_back_in_the_version_that_it_had() {
         world.drain(node, 1, UpdateOrder::StartFirst);
         assert_awaits(&mut world, "v2 good good");
     }
+}
+
+#[test]
+fn the_next_canary_waits_for_a_moved_stable_task_until_that_fails() {
+    let mut world = held(|s| s.update = config(|c| c.order = Some(UpdateOrder::StopFirst)));
+    world.behaviours.insert("good", Behaviour::Hangs);
+    let node = world.live(2).node.clone().unwrap();
+    world.drain_without_options(node.as_str());
+    world.update(|s| image(s, "v3"));
+    world.advance(10 * SECOND);
+    assert_eq!(images(&world), "v2 good", "{}", world.show());
+    world.end(2, TaskState::Failed);
+    world.advance(10 * SECOND);
+    assert_eq!(images(&world), "v3 good", "{}", world.show());
 }
 
 #[test]
