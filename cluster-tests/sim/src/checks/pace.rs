@@ -103,7 +103,10 @@ fn repeats_attempt(tasks: &[Arc<Task>]) -> bool {
     let has_ended = earlier
         .last()
         .is_some_and(|it| ends.contains(&it.status.state));
-    (has_ended || new.start_after.is_some()) && earlier.iter().any(waits)
+    // The failed task may have been deleted, and is then only in the restarts of its successor.
+    let is_counted = |old: &Arc<Task>| new.restarts.last() > old.restarts.last();
+    (earlier.iter().filter(|it| waits(it)))
+        .any(|old| has_ended || new.start_after.is_some() || is_counted(old))
 }
 
 fn within_parallelism(step: &Step<'_>, id: &ServiceId, slots: Vec<&SlotKey>) -> CheckResult {

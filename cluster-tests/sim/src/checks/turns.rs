@@ -66,8 +66,10 @@ impl GradualDrains {
                     // Its task was stopped earlier, for a successor that has failed or has no node. Another one takes nothing off the node.
                     let mut here = tasks.iter().filter(|t| t.placed_on() == Some(&node.id));
                     let is_refill = here.all(|t| !t.is_wanted() && t.meta.changed != step.index)
-                        && (tasks.iter())
-                            .any(|t| t.status.state == TaskState::Rejected || t.is_refused());
+                        && (tasks.iter()).any(|t| {
+                            t.status.state == TaskState::Rejected
+                                || (t.placed_on().is_none() && !t.status.error.is_empty())
+                        });
                     // A job's next run stops all tasks of the earlier one, wherever they are.
                     let is_next_run = view.service(service).is_some_and(|job| {
                         let mut here = tasks.iter().filter(|t| t.placed_on() == Some(&node.id));

@@ -165,3 +165,24 @@ fn a_job_exceeds_the_parallelism_of_a_drain_only_for_its_next_run() {
         assert_verdict(history.commit(changes.concat()), is_updated, "at once");
     }
 }
+
+#[test]
+fn restarts_begin_together_after_a_deleted_attempt_only_if_its_failure_is_counted() {
+    for restarts in [vec![NOW], Vec::new()] {
+        let mut history = History::new(spec("web", 2, UpdateOrder::StartFirst));
+        history.place("other", 2, DesiredState::Running, TaskState::Running);
+        let marks = ["first", "other"].map(|id| Change::SetReplace {
+            id: id.into(),
+            reason: Some(ReplaceReason::Restart),
+        });
+        history.commit(marks.into()).unwrap();
+        history.idle(VIEW_AGE + 1);
+        let mut successors = [("third", 1), ("fourth", 2)]
+            .map(|(id, slot)| history.create(id, slot, DesiredState::Running));
+        if let Change::CreateTask(third) = &mut successors[0] {
+            third.restarts.clone_from(&restarts);
+        }
+        let verdict = history.commit(successors.into());
+        assert_verdict(verdict, !restarts.is_empty(), "under parallelism 1");
+    }
+}
