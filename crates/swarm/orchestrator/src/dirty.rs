@@ -91,7 +91,12 @@ pub(crate) fn difference(service: &Service, task: &Task) -> Difference {
     if task.spec_version == service.spec_version {
         return Difference::None;
     }
-    if task.endpoint.is_some() && task.endpoint != service.spec.endpoint {
+    let has_other_endpoint = match &task.endpoint {
+        Some(_) => task.endpoint != service.spec.endpoint,
+        // A client may leave it out. Only a port needs a new task then.
+        None => service.spec.endpoint.iter().any(|it| !it.ports.is_empty()),
+    };
+    if has_other_endpoint {
         return Difference::Whole;
     }
     let wanted = &*service.spec.task;

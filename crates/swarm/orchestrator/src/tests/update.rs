@@ -646,3 +646,22 @@ fn an_update_is_monitored_a_second_longer_than_a_delay_that_exceeds_the_monitori
     world.advance(SECOND);
     assert_eq!(world.update_state(), Some(UpdateState::Completed));
 }
+
+#[test]
+fn a_service_without_an_endpoint_gets_new_tasks_only_for_its_first_port() {
+    use model::network::{Port, Protocol, PublishMode};
+    let mut world = World::new();
+    world.create(1, |_| {});
+    world.update(|s| s.endpoint = Some(Default::default()));
+    world.check("1:running");
+    let port = Port {
+        name: String::new(),
+        protocol: Protocol::Tcp,
+        target: 80,
+        published: 80,
+        mode: PublishMode::Ingress,
+        address: None,
+    };
+    world.update(|s| s.endpoint.get_or_insert_default().ports.push(port));
+    world.check("1:shutdown,running");
+}
