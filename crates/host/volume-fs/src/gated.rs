@@ -124,4 +124,43 @@ mod tests {
         assert_eq!(writers.network(ended, zero), own);
         assert_eq!(writers.network(ended, MEMORY), None);
     }
+
+    /// The daemon's marks with the volumes 1 and 3, and the server of the first.
+    fn joined() -> (Marks, Gated) {
+        let directory = tempfile::tempdir().unwrap();
+        let open = || Marks::create(&directory.path().join("marks")).unwrap();
+        let marks = open();
+        marks.allow(true);
+        for key in [1, 3] {
+            marks.add_volume(key).unwrap().set_ready(true);
+        }
+        (marks, Gated::new(open(), 1).unwrap())
+    }
+
+    #[test]
+    fn a_server_loses_its_mark_to_another_volume_and_at_the_end() {
+        let losses: [fn(&Marks); 2] = [Marks::end, |it| {
+            assert!(it.volume(1).unwrap().remove() && it.add_volume(5).is_some());
+        }];
+        for loss in losses {
+            let (marks, gated) = joined();
+            assert_eq!(gated.own().map(VolumeMark::key), Some(1));
+            loss(&marks);
+            assert!(gated.own().is_none());
+        }
+    }
+
+    #[test]
+    fn a_stream_names_each_early_answer_of_another_volume_once() {
+        let (marks, mut gated) = joined();
+        let [own, other] = [1, 3].map(|key| marks.volume(key).unwrap());
+        assert!(own.raise_for_answer(2) && other.raise_for_answer(7));
+        let (volume, number) = (3, 7);
+        let answer = Dependency { volume, number };
+        assert_eq!(gated.new_dependencies(), [answer]);
+        assert_eq!(gated.new_dependencies(), []);
+        assert!(gated.is_open(answer));
+        other.confirm(7);
+        assert!(!gated.is_open(answer));
+    }
 }

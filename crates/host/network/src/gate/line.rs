@@ -221,4 +221,44 @@ mod tests {
         assert!(passes(packet(7, Segment::ACK | Segment::SYN, 0, 0), now));
         assert!(!passes(data(8, 3000, 1000), now));
     }
+
+    #[test]
+    fn no_packet_overtakes_one_that_is_confirmed_but_not_released() {
+        let (marks, mut line, now) = (marks(), Line::default(), Instant::now());
+        let volume = marks.add_volume(1).unwrap();
+        let mut add = |id| {
+            let small = packet(id, Segment::ACK, id, 1);
+            line.add(&[small], &marks, |_| panic!("its socket is empty"), now)
+        };
+        volume.raise(1);
+        add(1);
+        volume.confirm(1);
+        assert_eq!(add(2), Release::default());
+        assert_eq!(line.advance(&marks, now).through, Some(2));
+    }
+
+    #[test]
+    fn unsent_bytes_count_only_for_their_own_connection_and_are_forgotten() {
+        for (port, passing) in [(9, vec![]), (10, vec![3])] {
+            let (marks, mut line, now) = (marks(), Line::default(), Instant::now());
+            let volume = marks.add_volume(1).unwrap();
+            let data = |id, sequence| packet(id, Segment::ACK, sequence, 1000);
+            volume.raise(1);
+            line.add(&[data(1, 0)], &marks, |_| Some(1000), now);
+            volume.raise(2);
+            let mut opening = packet(2, Segment::ACK | Segment::SYN, 0, 0);
+            (opening.segment.as_mut().unwrap().connection.peer).set_port(port);
+            let later = [opening, data(3, 1000), data(4, 2000)];
+            line.add(&later, &marks, |_| None, now);
+            volume.confirm(1);
+            assert_eq!(line.advance(&marks, now).single, passing);
+
+            let mut other = data(5, 0);
+            other.segment.as_mut().unwrap().mark = 1;
+            line.add(&[other], &marks, |_| Some(1000), now + MEMORY);
+            volume.confirm(2);
+            line.advance(&marks, now + MEMORY);
+            assert_eq!(line.old.len(), 1);
+        }
+    }
 }

@@ -127,4 +127,18 @@ mod tests {
         }
         assert!(gated.is_full() && gated.bytes <= MAX_BYTES);
     }
+
+    #[test]
+    fn nothing_overtakes_confirmed_output_and_the_end_of_a_stream_is_a_piece() {
+        let directory = tempfile::tempdir().unwrap();
+        let marks = Rc::new(Marks::create(&directory.path().join("marks")).unwrap());
+        let (volume, mut gated) = (marks.add_volume(1).unwrap(), Gated::new(Rc::clone(&marks)));
+        volume.raise(1);
+        assert!(gated.keep(StreamName::Stdout, b"first"));
+        volume.confirm(1);
+        assert!(gated.keep(StreamName::Stdout, b"last") && gated.keep(StreamName::Stdout, b""));
+        assert!(!gated.is_full());
+        let pieces = std::iter::from_fn(|| gated.release().map(|it| it.bytes));
+        assert_eq!(Vec::from_iter(pieces), [&b"first"[..], b"last", b""]);
+    }
 }

@@ -20,6 +20,7 @@ fn a_larger_file_takes_longer_to_become_cold() {
         let file = File::create(pair.path("source").join(size.to_string())).unwrap();
         file.set_len(size).unwrap();
     }
+    std::os::unix::fs::symlink("0", pair.path("source/link")).unwrap();
     let (root, now) = (File::open(pair.path("source")).unwrap(), past_tick());
     let after = |seconds| versions(&root, Some(now + Duration::from_secs(seconds))).len();
     assert_eq!([0, 50, 100, 3500, 3600].map(after), [1, 1, 2, 2, 3]);
