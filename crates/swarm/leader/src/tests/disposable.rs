@@ -507,3 +507,14 @@ fn only_a_disposable_stack_loses_its_variables_with_its_services() {
         assert_eq!(has, stays, "{stack}");
     }
 }
+
+#[test]
+fn only_a_disposable_writer_is_scaled_to_several_unasked() {
+    let mut h = swarm();
+    for (user, stack, is_accepted) in [("previews", "pr-1", true), ("team", "pr-2", false)] {
+        let id = deploy(&mut h, user, db(stack));
+        let mode = Mode::Replicated { replicas: Some(2) };
+        let outcome = h.update(&id, ServiceSpec { mode, ..db(stack) });
+        assert_eq!(outcome.is_ok(), is_accepted, "{outcome:?}");
+    }
+}

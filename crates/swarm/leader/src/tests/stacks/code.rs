@@ -36,6 +36,7 @@ fn the_code_returns_without_the_removed_secret_and_the_old_volume() {
             "service shop_db switches /data from volume pg17 to volume pg16, and no longer sees the data in volume pg17"
         ]
     );
+    assert!(first.iter().all(|it| switches(&[it], it).is_empty()));
     h.execute(removal(&old)).unwrap();
     let whole = request(&h, StackAction::Rollback(1));
     refused(&mut h, whole, "--code-only keeps");

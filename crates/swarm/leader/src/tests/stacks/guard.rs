@@ -71,6 +71,8 @@ fn a_service_of_a_file_joins_a_protected_stack_only_with_its_protection() {
     h.execute(creation(of_file("second"))).unwrap();
     deploy(&mut h, &[db("db", "v1")], &[]);
     h.execute(creation(app("by-hand", "v1"))).unwrap();
+    let protected = with(of_file("protected"), PROTECTED_LABEL, "true");
+    h.execute(creation(protected)).unwrap();
     let write = creation(of_file("third"));
     needs(
         &mut h,
@@ -78,6 +80,29 @@ fn a_service_of_a_file_joins_a_protected_stack_only_with_its_protection() {
         write,
         "create shop_third without",
     );
+}
+
+#[test]
+fn a_removed_stack_without_protection_takes_any_service() {
+    let mut h = swarm_with(&[without(db("db", "v1"), PROTECTED_LABEL)]);
+    h.execute(Write::RemoveService(id(&h, "db"))).unwrap();
+    h.advance(LONG);
+    assert!(h.store.stack("shop").unwrap().settings.is_some());
+    h.execute(creation(of_file("first"))).unwrap();
+}
+
+#[test]
+fn a_mount_that_was_never_a_named_volume_may_stay() {
+    let anonymous = |image| changed(&db("db", image), |it| it.container.mounts[0].source.clear());
+    let mut h = swarm_with(&[anonymous("v1")]);
+    h.execute(update_of(&h, &anonymous("v2"))).unwrap();
+}
+
+#[test]
+fn a_writer_that_gets_its_protection_is_not_scaled_to_several_unasked() {
+    let mut h = swarm_with(&[without(db("db", "v1"), PROTECTED_LABEL)]);
+    let write = update_of(&h, &scaled(db("db", "v1"), 2));
+    needs(&mut h, Risk::SeveralWriters, write, "2 replicas of shop_db");
 }
 
 #[test]

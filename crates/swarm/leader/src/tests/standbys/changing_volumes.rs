@@ -1,6 +1,6 @@
 //! A stack on one host stays whole, and keeps its standbys, while its volumes change.
 
-use super::one_host::{SYNC, listing, member};
+use super::one_host::{SYNC, listing, member, spread};
 use super::*;
 use model::ClaimState;
 use model::stack::{RestorePhase, RestoredVolume, StackAction, StackRestore, StackWrite};
@@ -254,7 +254,7 @@ fn a_volume_that_had_files_before_its_claim_is_never_replaced_by_an_empty_one() 
 #[test]
 fn a_volume_that_the_stack_has_left_on_another_host_must_move_before_it_is_mounted_again() {
     let mut s = shop(&[sync("db", "data")]);
-    let outside = super::one_host::spread(sync("tool", "uploads"));
+    let outside = spread(sync("tool", "uploads"));
     let tool = s.h.start(on(&outside, "c"));
     s.h.execute(Write::RemoveService(tool)).unwrap();
     s.pass(5);
@@ -300,4 +300,53 @@ fn neither_an_update_nor_a_rollback_mounts_a_volume_of_another_host() {
     }
     s.pass(15);
     assert_eq!(s.hosts("db web"), "a a");
+}
+
+/// The volume `data` of the service `db` is on `a`, and the unused `uploads` on this node.
+fn with_uploads_on(node: &str) -> Swarm {
+    let mut s = shop(&[spread(sync("db", "data"))]);
+    let tool = s.h.start(on(&spread(sync("tool", "uploads")), node));
+    s.h.execute(Write::RemoveService(tool)).unwrap();
+    s.pass(5);
+    s
+}
+
+fn update_db(s: &mut Swarm, image: &str) -> Result<Written, ControlError> {
+    let id = s.h.store.service_by_name("db").unwrap().id.clone();
+    let both = spread(sync("db", "data uploads"));
+    s.h.update(&id, changed(&both, |it| it.container.image = image.into()))
+}
+
+#[test]
+fn a_service_gets_volumes_of_two_hosts_only_while_one_is_on_its_way() {
+    let ways: [fn(&mut Swarm) -> String; 2] = [
+        |s| s.h.ask_move("uploads", Some("a")),
+        |s| s.fail_over("b", true),
+    ];
+    for way in ways {
+        let mut s = with_uploads_on("b");
+        update_db(&mut s, "v2").unwrap_err();
+        assert_eq!(way(&mut s), "");
+        update_db(&mut s, "v2").unwrap();
+    }
+}
+
+#[test]
+fn a_service_whose_volumes_are_apart_can_still_be_changed() {
+    let mut s = with_uploads_on("b");
+    assert_eq!(s.h.ask_move("uploads", Some("a")), "");
+    update_db(&mut s, "v2").unwrap();
+    s.h.execute(Write::CancelMove("uploads".into())).unwrap();
+    s.pass(5);
+    assert!(s.h.store.claims().all(|it| it.moving().is_none()));
+    update_db(&mut s, "v3").unwrap();
+}
+
+#[test]
+fn a_service_that_does_not_share_the_host_may_mount_a_volume_of_another() {
+    let mut s = with_uploads_on("c");
+    s.stack(&[sync("db", "data")]);
+    let next = changed(&sync("db", "data"), |it| it.container.image = "v2".into());
+    s.stack(&[next, spread(sync("tool", "uploads"))]);
+    assert_eq!(s.hosts("db tool"), "a c");
 }
