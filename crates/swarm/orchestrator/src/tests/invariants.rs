@@ -44,7 +44,7 @@ impl Invariants {
                 .iter()
                 .any(|c| c.order == Some(UpdateOrder::StartFirst))
                 || (new.spec.update_config().order.is_none()
-                    && new.spec.replicas() > 1
+                    && (new.spec.replicas() > 1 || new.spec.is_routed())
                     && self.has_details)
             {
                 self.start_first.insert(new.id.clone());

@@ -1,5 +1,6 @@
 //! Scenarios on a small cluster whose agents obey immediately and whose clock the test advances.
 
+mod budget;
 mod calendar;
 mod canary;
 mod claims;
@@ -11,6 +12,7 @@ mod hosts;
 mod invariants;
 mod jobs;
 mod nodes;
+mod order;
 mod planned;
 mod random;
 mod reaper;

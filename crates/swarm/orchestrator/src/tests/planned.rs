@@ -9,7 +9,7 @@ use model::task::{ContainerDetails, NetworkAttachment, ReplaceReason};
 use model::{Availability, Change, ServiceSpec, TaskSpec, TaskState};
 use std::sync::Arc;
 
-const NODES: &[&str] = &["n1", "n2", "n3"];
+pub(super) const NODES: &[&str] = &["n1", "n2", "n3"];
 
 impl World {
     /// Drains a node as Docker's client does.
@@ -21,12 +21,12 @@ impl World {
     }
 
     /// Counts the fewest running tasks, and the most slots that are being replaced, from now on.
-    fn watch(&mut self) {
+    pub(super) fn watch(&mut self) {
         (self.fewest_running, self.most_moving) = (Some(usize::MAX), Some(0));
     }
 }
 
-fn task(spec: &mut ServiceSpec) -> &mut TaskSpec {
+pub(super) fn task(spec: &mut ServiceSpec) -> &mut TaskSpec {
     Arc::make_mut(&mut spec.task)
 }
 
@@ -40,12 +40,12 @@ fn bind(spec: &mut ServiceSpec, read_only: bool) {
     }];
 }
 
-fn stop_first(spec: &mut ServiceSpec) {
+pub(super) fn stop_first(spec: &mut ServiceSpec) {
     spec.update = config(|it| it.order = Some(UpdateOrder::StopFirst));
 }
 
 /// Whether a forced restart keeps all replicas running.
-fn starts_first(mut world: World, edit: fn(&mut ServiceSpec)) -> bool {
+pub(super) fn starts_first(mut world: World, edit: fn(&mut ServiceSpec)) -> bool {
     let (replicas, old) = (world.running(), world.ids());
     world.watch();
     world.update(|spec| {
@@ -212,7 +212,7 @@ fn a_rollback_without_an_order_takes_the_written_one() {
 }
 
 /// Four replicas on n1, which has the label that they ask for, like the empty n2.
-fn on_one_node(edit: fn(&mut ServiceSpec)) -> World {
+pub(super) fn on_one_node(edit: fn(&mut ServiceSpec)) -> World {
     let mut world = World::with_details(&["n1 disk=ssd"], None);
     world.create(4, |s| {
         constraints(s, &["node.labels.disk==ssd"]);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Sets the task history limit.
-fn limit(world: &mut World, limit: i64) {
+pub(super) fn limit(world: &mut World, limit: i64) {
     let cluster = world.store.cluster().expect("cluster").clone();
     let spec = ClusterSpec {
         task_history_limit: limit,

@@ -1,9 +1,10 @@
 //! The trial of a changed spec, and the default deadline.
 
-use super::world::{SECOND, World, config, force, image};
-use model::service::{FailureAction, UpdateOrder, UpdateState};
+use super::world::{Behaviour, SECOND, World, config, force, image};
+use model::network::{Port, Protocol, PublishMode};
+use model::service::{EndpointSpec, FailureAction, UpdateOrder, UpdateState};
 use model::task::ContainerDetails;
-use model::{ServiceSpec, Task, TaskState};
+use model::{ServiceSpec, Task, TaskState, TaskStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -142,16 +143,80 @@ fn an_update_fails_after_ten_minutes_unless_a_task_with_data_is_starting() {
 }
 
 #[test]
-fn a_task_that_becomes_unready_on_trial_fails_its_update_at_the_deadline() {
-    let mut world = World::with_details(NODES, None);
-    world.create(1, |_| {});
+fn a_task_that_becomes_unready_or_has_an_error_on_trial_fails_its_update_at_the_deadline() {
+    let edits: [fn(&mut TaskStatus); 2] = [|it| it.unready = true, |it| it.error = "sick".into()];
+    for edit in edits {
+        let mut world = World::with_details(NODES, None);
+        world.create(1, |_| {});
+        world.update(|s| image(s, "new"));
+        let (id, mut status) = (world.live(1).id.clone(), world.live(1).status.clone());
+        edit(&mut status);
+        world.commit(vec![model::Change::SetTaskStatus { id, status }]);
+        world.settle();
+        world.advance(11 * MINUTE);
+        assert_eq!(world.update_state(), Some(UpdateState::Paused));
+    }
+}
+
+#[test]
+fn a_new_port_has_a_trial_unless_the_update_continues_after_failures() {
+    for (action, replaced) in [(FailureAction::Pause, 1), (FailureAction::Continue, 3)] {
+        let mut world = with_probes(30 * SECOND, |s| {
+            s.update = config(|it| it.failure_action = action);
+        });
+        let mut old = world.ids();
+        let ports = vec![Port {
+            name: String::new(),
+            protocol: Protocol::Tcp,
+            target: 80,
+            published: 80,
+            mode: PublishMode::Host,
+            address: None,
+        }];
+        world.update(|s| s.endpoint = Some(EndpointSpec { mode: None, ports }));
+        old.retain(|id| !world.ids().contains(id));
+        assert_eq!(old.len(), replaced, "{}", world.show());
+    }
+}
+
+#[test]
+fn a_task_that_has_started_after_its_first_regular_probe_only_lasts_for_the_monitor() {
+    let mut world = with_probes(30 * SECOND, |_| {});
+    world.behaviours.insert("new", Behaviour::Hangs);
     world.update(|s| image(s, "new"));
-    let (id, mut status) = (world.live(1).id.clone(), world.live(1).status.clone());
-    status.unready = true;
-    world.commit(vec![model::Change::SetTaskStatus { id, status }]);
+    world.advance(40 * SECOND);
+    world.behaviours.remove("new");
     world.settle();
-    world.advance(11 * MINUTE);
-    assert_eq!(world.update_state(), Some(UpdateState::Paused));
+    world.advance(5 * SECOND);
+    assert_eq!(running(&world, "new").len(), 3);
+}
+
+#[test]
+fn only_a_running_task_on_a_longer_trial_than_the_monitor_is_too_young() {
+    let updated = |interval| {
+        let mut world = World::with_details(NODES, Some(interval));
+        world.create(1, |_| {});
+        world.update(|s| image(s, "new"));
+        world
+    };
+    let is_too_young = |world: &World, task: &Task, is_on_trial: bool| {
+        crate::is_too_young(world.now, world.service(), task, || is_on_trial)
+    };
+    let short = updated(SECOND);
+    assert!(!is_too_young(&short, short.live(1), true));
+    let mut world = updated(30 * SECOND);
+    let task = Arc::clone(world.live(1));
+    assert!(is_too_young(&world, &task, true) && !is_too_young(&world, &task, false));
+    let mut failed = Task::clone(&task);
+    failed.status.state = TaskState::Failed;
+    assert!(!is_too_young(&world, &failed, true));
+    world.end(1, TaskState::Failed);
+    assert!(!is_too_young(&world, &task, true));
+    assert!(!crate::has_open_trial(
+        world.now,
+        &world.store,
+        world.service()
+    ));
 }
 
 #[test]
