@@ -148,7 +148,7 @@ impl Finder<'_> {
                 self.condition(&both.left, left);
                 self.condition(&both.right, right);
             }
-            Expr::Let(_) | Expr::Lit(_) => self.visit_expr(expression),
+            Expr::Let(_) | Expr::Lit(_) | Expr::Loop(_) => self.visit_expr(expression),
             _ => self.wrap("guard", expression, values),
         }
     }
