@@ -208,9 +208,11 @@ fn a_pushed_image_works_as_a_cache_source() -> Result<()> {
 #[test]
 fn errors_and_warnings_are_shown() -> Result<()> {
     with_plugins(|host| {
+        // Two calls return the error, and buildx names the one that it has noticed first.
         ensure_prints(
             host,
-            "! docker buildx build -f app/failing app",
+            "! docker buildx build -f app/failing app >failure 2>&1
+            sed 's/failed to run Build function/failed to solve/' failure",
             &[
                 " 42\n",
                 "failing:2\n",
