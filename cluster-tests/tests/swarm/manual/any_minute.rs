@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::manual::{Page, REPOSITORY, Reader};
 use cluster_tests::hosts::{Cluster, eventually};
 use cluster_tests::moves::is_installed;
@@ -139,11 +139,11 @@ fn a_dropped_table_and_a_lost_host_come_back() -> Result<()> {
         "starling swarm restore /mnt/backups --passphrase-file ~/.keys/passphrase.txt --advertise-addr {} --hosts-lost",
         m2.address()
     );
-    has(
-        &reader.sh(&restore)?,
-        "No volume or pinned image is missing.",
-    )?;
-    has_one_moment(&reader)?;
+    let printed = reader.sh(&restore)?;
+    has(&printed, "No volume or pinned image is missing.")?;
+    let lists =
+        reader.sh("starling volume backup ls shop_data; starling volume backup ls shop_uploads")?;
+    has_one_moment(&reader).with_context(|| printed + &lists)?;
     let last = Duration::from_secs(select(&reader, "extract(epoch from max(at))::bigint")?);
     ensure!(last + MAX_LOSS > lost_at, "{:?} are lost", lost_at - last);
     page.finish()?;

@@ -256,13 +256,14 @@ fn the_frequent_backups_of_a_stack_share_a_run_unless_one_would_impose_on_anothe
         Vec::from_iter(all.filter(|it| run(h, it).is_some() && run(h, it) == run(h, "db")))
     };
     assert_eq!(with_db(&h), ["db", "web"]);
-    h.tell_backup("web", failed());
-    let all = ["db", "rarer", "other", "own", "runs"];
-    while let Some(volume) = all.iter().find(|it| run(&h, it).is_some()) {
-        h.tell_backup(volume, failed());
+    let all = ["web", "db", "rarer", "other", "own", "runs"];
+    for expected in [&["db", "web"][..], &["db"]] {
+        while let Some(volume) = all.iter().find(|it| run(&h, it).is_some()) {
+            h.tell_backup(volume, if *volume == "db" { stored() } else { failed() });
+        }
+        h.ask_backup("db");
+        assert_eq!(with_db(&h), expected);
     }
-    h.ask_backup("db");
-    assert_eq!(with_db(&h), ["db"]);
 }
 
 #[test]

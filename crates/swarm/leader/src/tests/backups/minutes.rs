@@ -91,6 +91,65 @@ fn a_volume_whose_task_was_away_at_a_backup_is_saved_with_its_stack_again() {
 }
 
 #[test]
+fn a_stack_is_saved_as_one_after_a_failure_and_separately_after_a_second() {
+    for (failures, expected) in [(1, "0+ 1+"), (2, "0 0 1+")] {
+        let mut h = shop(&[(BACKUP_LABEL, "every=1m")]);
+        runs(&mut h, 12, None);
+        for _ in 0..failures {
+            for volume in ["rows", "files"] {
+                h.tell_backup(volume, failed());
+            }
+            h.skip(MINUTE);
+        }
+        assert_eq!(runs(&mut h, 2, None), expected);
+    }
+}
+
+/// A stack in the middle of a run, of which `rows` has ended and has been asked for again.
+fn shop_with_a_request_during_a_run() -> Harness {
+    let mut h = shop(&[(BACKUP_LABEL, "every=auto")]);
+    runs(&mut h, 12, None);
+    h.tell_backup("rows", stored());
+    assert_eq!(h.ask_backup("rows"), "");
+    h
+}
+
+#[test]
+fn a_volume_that_is_due_again_waits_for_the_rest_of_its_stack() {
+    let mut h = shop_with_a_request_during_a_run();
+    h.advance(29 * SECOND);
+    assert_eq!(h.backup_phase("rows"), None);
+    h.tell_backup("files", stored());
+    assert_eq!(runs(&mut h, 1, None), "0+");
+}
+
+#[test]
+fn a_long_run_of_one_volume_does_not_hold_up_its_stack() {
+    let mut h = shop_with_a_request_during_a_run();
+    h.advance(31 * SECOND);
+    assert_eq!(h.backup_phase("rows"), Some(Phase::Snapshot));
+    h.tell_backup("rows", stored());
+    assert_eq!(h.ask_backup("rows"), "");
+    assert_eq!(h.backup_phase("rows"), Some(Phase::Snapshot));
+}
+
+#[test]
+fn a_backup_waits_for_the_check_of_another_volume_of_its_stack() {
+    let mut h = shop(&[(BACKUP_LABEL, "every=auto")]);
+    runs(&mut h, 12, None);
+    for volume in ["rows", "files"] {
+        h.tell_backup(volume, stored());
+    }
+    h.advance(50 * SECOND);
+    h.ask_backups(VolumeBackupChange::RequestCheck("files".into()));
+    h.advance(20 * SECOND);
+    assert_eq!(h.backup_phase("files"), Some(Phase::Checking));
+    assert_eq!(h.backup_phase("rows"), None);
+    h.ask_backups(VolumeBackupChange::Cancel("files".into()));
+    assert_eq!(runs(&mut h, 1, None), "0+");
+}
+
+#[test]
 fn a_new_volume_is_read_back_and_saved_again_after_its_initialization() {
     let mut h = shop(&[HOURLY, (notation::mounts::PROTECTED_LABEL, "true")]);
     let all = runs(&mut h, 71, None);

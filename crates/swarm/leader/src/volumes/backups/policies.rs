@@ -17,6 +17,10 @@ const POLICIES_PER_PROPOSAL: usize = 100;
 /// snapshots are short, so the shared pause is too.
 const FREQUENT: Duration = Duration::from_secs(5 * 60);
 
+/// How often a failed backup is repeated with the rest of its stack. A snapshot fails for all its volumes, for example
+/// when a task stops during the pause.
+const SHARED_RETRIES: u32 = 1;
+
 /// A slot of a service that mounts local volumes.
 struct Slot<'a> {
     service: &'a Service,
@@ -81,7 +85,7 @@ impl<'a> Writers<'a> {
     /// The other groups of tied volumes that are saved with `tied`, so that a stack's volumes on a node have one moment.
     ///
     /// No group may impose anything on another. So all must be the stack's own, have the same interval and options,
-    /// and neither stop a task nor run a command. A group whose last backup has failed is saved alone, so that it does
+    /// and neither stop a task nor run a command. A group whose backups keep failing is saved alone, so that it does
     /// not fail the others, unless it has failed over since.
     pub(super) fn of_same_stack(&self, view: &Store, tied: &[&'a Claim]) -> Vec<Vec<&'a Claim>> {
         let of_first = |first: &'a Claim| {
@@ -107,8 +111,10 @@ impl<'a> Writers<'a> {
         let untracked = tied.iter().find_map(|it| self.is_untracked(view, it));
         let joins = |claim: &&Claim| {
             let failed_over = failed_over_at(claim);
-            let is_sound =
-                |it: &ClaimBackups| it.failure.iter().all(|it| Some(it.at) <= failed_over);
+            let is_sound = |it: &ClaimBackups| {
+                let mut failure = it.failure.iter();
+                failure.all(|it| it.count <= SHARED_RETRIES || Some(it.at) <= failed_over)
+            };
             (claim.backups.as_ref()).is_some_and(|it| is_sound(it) && is_alike(it))
                 && (untracked.zip(self.is_untracked(view, claim))).is_none_or(|it| it.0 == it.1)
                 && claim.node == tied[0].node

@@ -19,6 +19,10 @@ use store::Store;
 /// only some volumes have tracked writes, and those would be saved at other moments than the rest.
 const RECOVERY_WAIT: Duration = orchestrator::START_WAIT;
 
+/// How long a backup waits for the run of another volume of its stack, in order to save that volume too. The volumes of
+/// one run end one after the other, and each may be due again at once. A longer run does not hold up the others.
+const STACK_WAIT: Duration = Duration::from_secs(30);
+
 /// Why nothing can be written to the destination, if so.
 fn without_destination(view: &Store) -> Option<String> {
     let destination = view.cluster()?.volume_backups.destination.as_ref();
@@ -196,7 +200,9 @@ pub(super) fn begin(
     // If one volume has to wait, so do those that are tied to it. This set saves finding that out again for each.
     let mut waiting = BTreeSet::new();
     for DueRun {
-        claim, is_check, ..
+        at,
+        claim,
+        is_check,
     } in due
     {
         if let Some(why) = refusal(view, claim) {
@@ -259,8 +265,17 @@ pub(super) fn begin(
                 && obstacle(view, other).is_none()
                 && waits_until(other).is_none_or(|until| until <= now)
         };
-        let others = writers.of_same_stack(view, &tied).into_iter();
-        let others = Vec::from_iter(others.filter(|group| group.iter().all(is_ready)).flatten());
+        let busy_since = |other: &&Claim| {
+            let is_new = begun.contains(&other.volume).then_some(now);
+            other.backup_run().map(|it| it.began).or(is_new)
+        };
+        let others = writers.of_same_stack(view, &tied);
+        let last_begun = others.iter().flatten().filter_map(busy_since).max();
+        if last_begun.is_some_and(|since| !decided.has_come(since.min(at) + STACK_WAIT, now)) {
+            continue;
+        }
+        let others = others.into_iter().filter(|it| it.iter().all(is_ready));
+        let others = Vec::from_iter(others.flatten());
         // The stack's other volumes join only while one is in use. If all are stopped, a restore may be replacing them
         // one by one.
         let is_in_use = |it: &&Claim| view.tasks_using(it).any(Task::is_wanted);

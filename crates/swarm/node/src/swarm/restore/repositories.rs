@@ -193,6 +193,7 @@ async fn read(
     skip_incomplete_runs(&mut found, |name, before| {
         choose(state, name, inventories.get(name)?.clone(), Some(before))?.ok()
     });
+    warn_of_separate_runs(&mut found);
     Ok(found)
 }
 
@@ -232,6 +233,24 @@ pub(super) fn skip_incomplete_runs(
                 Some(older) if !older.is_too_new && older.doubt.is_none() => *backup = older,
                 _ => break,
             }
+        }
+    }
+}
+
+/// Warns of each volume that was saved with another one, and gets an older backup than that.
+fn warn_of_separate_runs(found: &mut BTreeMap<String, Result<Backup, String>>) {
+    let read = (found.iter()).filter_map(|(name, it)| Some((name, &it.as_ref().ok()?.stored)));
+    let chosen = BTreeMap::from_iter(read.map(|(name, it)| (name.clone(), it.clone())));
+    for (name, backup) in found {
+        let Ok(backup) = backup else { continue };
+        let own = &backup.stored;
+        let is_later = |(other, it): &(&String, &StoredBackup)| {
+            it.at > own.at && (own.taken_with.contains(other) || it.taken_with.contains(name))
+        };
+        if let Some((other, _)) = chosen.iter().find(is_later) {
+            backup.warnings.push(format!(
+                "its backup is older than that of {other}: they were not taken together"
+            ));
         }
     }
 }
@@ -310,5 +329,27 @@ mod tests {
         assert_eq!(chosen(&[1, 2, 3], &[1, 2]), [2, 2, 9]);
         assert_eq!(chosen(&[1, 3], &[1, 2]), [1, 1, 9]);
         assert_eq!(chosen(&[3], &[2]), [3, 2, 9]);
+    }
+
+    #[test]
+    fn volumes_that_belong_together_and_get_different_runs_have_a_warning() {
+        let warned = |all: &[(&str, i64, &[&str])]| {
+            let mut found = BTreeMap::new();
+            for (name, at, with) in all {
+                let mut backup = Backup::default();
+                backup.stored.at = Timestamp(*at);
+                backup.stored.taken_with = with.iter().map(|it| (*it).into()).collect();
+                found.insert((*name).into(), Ok(backup));
+            }
+            warn_of_separate_runs(&mut found);
+            found.retain(|_, it| !it.as_ref().unwrap().warnings.is_empty());
+            Vec::from_iter(found.into_keys()).join(" ")
+        };
+        assert_eq!(
+            warned(&[("a", 1, &["b"]), ("b", 1, &["a"]), ("c", 9, &[])]),
+            ""
+        );
+        assert_eq!(warned(&[("a", 1, &["b"]), ("b", 2, &[])]), "a");
+        assert_eq!(warned(&[("a", 2, &["b"]), ("b", 1, &[])]), "b");
     }
 }
