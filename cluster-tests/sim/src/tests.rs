@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 72] = [
+const REGRESSION_SEEDS: [u64; 74] = [
     249,
     302,
     343,
@@ -79,9 +79,11 @@ const REGRESSION_SEEDS: [u64; 72] = [
     9_400_000_499,
     9_400_000_551,
     9_400_000_618,
+    9_400_000_983,
     9_400_001_118,
     9_400_001_701,
     9_400_002_184,
+    9_500_001_209,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

@@ -386,12 +386,15 @@ impl AtRest<'_> {
             return Err(format!("its update hangs: {status:?}"));
         }
         let marked = self.view.tasks_of_service(&self.service.id);
-        // A rebalance gives no task the spec of a paused update.
-        let stays = |t: &Task| {
+        // No task moves to the spec of a paused update, even if it is to be restarted as well.
+        let moves = |t: &Task| {
+            let node = t.placed_on().and_then(|id| self.view.node(id));
             t.replace == Some(ReplaceReason::Rebalance)
-                && self.is_paused()
-                && is_dirty(self.service, t)
-                && !self.view.may_copy(t)
+                || must_leave(self.view, t)
+                || node.is_some_and(|it| !satisfies(&self.service.spec.task, it))
+        };
+        let stays = |t: &Task| {
+            moves(t) && self.is_paused() && is_dirty(self.service, t) && !self.view.may_copy(t)
         };
         let marked = marked
             .into_iter()
@@ -452,6 +455,9 @@ impl AtRest<'_> {
         let Some(other) = wanted.next() else {
             return self.task_outcome(slot, task, tasks);
         };
+        // After overlapping updates, the older task may be the one of the present spec.
+        let is_due = self.is_up_to_date(task) && !self.is_up_to_date(other);
+        let (task, other) = if is_due { (other, task) } else { (task, other) };
         let moves = self.service.spec.auto_rebalance && task.replace.is_some();
         match self.task_outcome(slot, other, tasks) {
             Ok(rest @ (SlotOutcome::Blocked | SlotOutcome::Waits)) => Ok(rest),

@@ -131,9 +131,11 @@ impl Updates {
             return Ok(false);
         }
         let configs = configs(step, service);
-        if configs
-            .iter()
-            .all(|c| c.order == Some(UpdateOrder::StartFirst))
+        let keeps_order = old.replace.is_some() && others().any(|t| may_stop_first(service, t));
+        if !keeps_order
+            && configs
+                .iter()
+                .all(|c| c.order == Some(UpdateOrder::StartFirst))
         {
             // The successor may have exited just after the leader saw it running.
             let runs = |t: &Task| {
@@ -227,6 +229,15 @@ impl Updates {
         }
         Ok(())
     }
+}
+
+/// Whether the task has an earlier spec, which does not ask for start-first.
+fn may_stop_first(service: &Service, task: &Task) -> bool {
+    let stable = service.canary.as_ref().map(|it| &*it.stable);
+    let mut revisions = service.history.iter().map(|it| &*it.spec);
+    let spec = stable.or_else(|| revisions.rfind(|it| it.task == task.spec));
+    is_dirty(service, task)
+        && spec.is_none_or(|it| it.update_config().order != Some(UpdateOrder::StartFirst))
 }
 
 /// Whether `new` only restarts `old`. A marked task gets its slot's spec, even if no update would have replaced it for

@@ -56,6 +56,10 @@ impl Member {
     pub(crate) fn is_running(&self) -> bool {
         self.state() == TaskState::Running
     }
+    /// Whether it runs, and is not being stopped.
+    pub(crate) fn is_in_service(&self) -> bool {
+        self.is_wanted() && self.is_running()
+    }
     pub(crate) fn has_run(&self) -> bool {
         self.task.as_ref().is_some_and(|t| t.running_at.is_some())
     }

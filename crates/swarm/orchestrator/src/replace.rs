@@ -33,7 +33,7 @@ pub(crate) fn keep_working_specs(plan: &mut ServicePlan<'_>) {
     }
     for slot in plan.keys() {
         let members = &plan.slots[&slot];
-        let mut running = members.iter().filter(|m| m.is_wanted() && m.is_running());
+        let mut running = members.iter().filter(|m| m.is_in_service());
         let old = (running.clone()).find(|m| m.dirty && (m.is_leaving() || m.is_marked()));
         let old = old.and_then(|m| m.task.as_deref());
         // A start-first successor of the failed spec may run nevertheless, and then takes over.
@@ -76,7 +76,7 @@ pub(crate) fn advance(
 fn take_turn(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>, budget: &Budget, slot: &SlotKey) {
     let members = &plan.slots[slot];
     let order = order::of(plan, slot);
-    let running = members.iter().position(|m| m.is_wanted() && m.is_running());
+    let running = members.iter().position(Member::is_in_service);
     let takes_out = order.order == UpdateOrder::StopFirst && running.is_some();
     if takes_out && !budget.may_take_out(slot) {
         return;
@@ -125,14 +125,14 @@ fn lacks_room(plan: &ServicePlan<'_>, old: &Member, new: &Member) -> bool {
 }
 
 pub(crate) fn has_running(members: &[Member]) -> bool {
-    members.iter().any(|m| m.is_wanted() && m.is_running())
+    members.iter().any(Member::is_in_service)
 }
 
 /// The task that keeps running until `new` is prepared.
 fn running_predecessor<'m>(members: &'m [Member], new: &Member) -> Option<&'m Member> {
     let id = new.predecessor.as_ref()?;
     let mut members = members.iter();
-    members.find(|m| m.id == *id && m.is_wanted() && m.is_running())
+    members.find(|m| m.id == *id && m.is_in_service())
 }
 
 /// Whether the task's node takes no successor for lack of space, so that there may be no node for one.
@@ -144,7 +144,7 @@ fn is_on_full_disk(plan: &ServicePlan<'_>, member: &Member) -> bool {
 fn predecessor_to_keep(plan: &ServicePlan<'_>, members: &[Member]) -> Option<usize> {
     let keeps = |m: &Member| {
         let mut task = m.task.iter();
-        m.is_wanted() && m.is_running() && !task.any(|it| plan.view.exchanges_volumes(it))
+        m.is_in_service() && !task.any(|it| plan.view.exchanges_volumes(it))
     };
     members.iter().position(keeps)
 }
@@ -170,9 +170,8 @@ fn replace_slot(
     slot: &SlotKey,
 ) {
     // A task on a silent node cannot be stopped once its successor runs.
-    let wanted = || plan.slots[slot].iter().filter(|m| m.is_wanted());
-    let is_silent = wanted().any(|m| m.placement == PlacementState::Silent)
-        && !wanted().any(|m| m.is_running() && m.placement != PlacementState::Silent);
+    let mut wanted = plan.slots[slot].iter().filter(|m| m.is_wanted());
+    let is_silent = wanted.any(|m| m.placement == PlacementState::Silent);
     let start_first = order == UpdateOrder::StartFirst && !is_silent;
     let start = Start {
         beside_the_old: start_first,
@@ -200,7 +199,7 @@ fn prepare_successor(
 
 /// The running wanted task, or else the oldest wanted one.
 fn to_be_kept(members: &[Member]) -> Option<usize> {
-    let running = members.iter().position(|m| m.is_wanted() && m.is_running());
+    let running = members.iter().position(Member::is_in_service);
     running.or_else(|| members.iter().position(Member::is_wanted))
 }
 

@@ -74,11 +74,7 @@ fn least_needed(plan: &ServicePlan<'_>, mut slots: Vec<SlotKey>, surplus: usize)
     if let Some(canaries) = &plan.canaries {
         slots.retain(|slot| !canaries.contains(slot));
     }
-    let running = |slot: &SlotKey| {
-        plan.slots[slot]
-            .iter()
-            .find(|m| m.is_wanted() && m.is_running())
-    };
+    let running = |slot: &SlotKey| plan.slots[slot].iter().find(|m| m.is_in_service());
     slots.sort_by_cached_key(|slot| (running(slot).is_none(), slot.clone()));
     let mut copies: BTreeMap<Option<NodeId>, u64> = BTreeMap::new();
     let mut ranked: Vec<(bool, u64, SlotKey)> = slots

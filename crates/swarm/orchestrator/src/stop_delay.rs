@@ -17,8 +17,8 @@ pub(crate) fn decide(plan: &mut ServicePlan<'_>) {
     let delay = plan.service.spec.stop_delay;
     let delay = delay.filter(|_| members().any(Member::is_wanted));
     // Under stop-first the successor waits, so delaying the last running task would only lengthen the outage.
-    let is_useful = delay.is_some()
-        && (updater::is_start_first(plan) || members().any(|m| m.is_wanted() && m.is_running()));
+    let is_useful =
+        delay.is_some() && (updater::is_start_first(plan) || members().any(|m| m.is_in_service()));
     for member in plan.slots.values_mut().flatten() {
         let is_stopping = !member.is_wanted() && member.is_running();
         let Some(task) = member.task.as_ref().filter(|_| is_stopping) else {

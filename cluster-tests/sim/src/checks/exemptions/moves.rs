@@ -55,8 +55,15 @@ fn an_update_passes_a_slot_without_a_node_only_if_its_task_must_leave() {
 }
 
 #[test]
-fn a_task_stays_marked_for_a_rebalance_only_if_it_cannot_keep_its_spec() {
-    for has_other_mounts in [true, false] {
+fn a_task_stays_marked_only_if_it_would_move_and_cannot_keep_its_spec() {
+    use ReplaceReason::{Rebalance, Restart};
+    for (reason, must_leave, has_other_mounts, is_accepted) in [
+        (Rebalance, false, true, true),
+        (Rebalance, false, false, false),
+        (Restart, true, true, true),
+        (Restart, true, false, false),
+        (Restart, false, true, false),
+    ] {
         let mut next = spec("web", 1, UpdateOrder::StartFirst);
         let mut history = History::new(next.clone());
         let container = &mut Arc::make_mut(&mut next.task).container;
@@ -70,11 +77,32 @@ fn a_task_stays_marked_for_a_rebalance_only_if_it_cannot_keep_its_spec() {
                 read_only: false,
                 consistency: String::new(),
             }));
+        if must_leave {
+            constrain(&mut next, "node.hostname==b");
+        }
         history.update(next);
         history.set_update_state(UpdateState::Updating).unwrap();
         let _ = history.set_update_state(UpdateState::Paused);
-        (history.commit(vec![mark("first", ReplaceReason::Rebalance)])).unwrap();
-        assert_verdict(history.at_rest(), has_other_mounts, "was to be replaced");
+        (history.commit(vec![mark("first", reason)])).unwrap();
+        assert_verdict(history.at_rest(), is_accepted, "was to be replaced");
+    }
+}
+
+#[test]
+fn a_later_task_of_a_former_spec_stays_only_while_the_earlier_one_finds_no_node() {
+    for (constraint, is_accepted) in [("node.hostname==c", true), ("node.hostname==b", false)] {
+        let mut web = spec("web", 1, UpdateOrder::StartFirst);
+        constrain(&mut web, constraint);
+        let mut history = History::without_tasks(web.clone());
+        let first = history.create("first", 1, DesiredState::Running);
+        history.commit(vec![first, refuse("first")]).unwrap();
+        let mut other = web.clone();
+        let template = Arc::make_mut(&mut other.task);
+        (template.placement, template.force_update) = (None, 1);
+        history.update(other);
+        history.place("second", 1, DesiredState::Running, TaskState::Running);
+        history.update(web);
+        assert_verdict(history.at_rest(), is_accepted, "has two tasks");
     }
 }
 
@@ -132,5 +160,26 @@ fn a_request_moves_a_task_to_an_equally_full_host_only_if_another_leaves_that() 
         }
         let has_one = has_emptier_host(&history.store, history.service(), &"a".into());
         assert_eq!(has_one, does_leave);
+    }
+}
+
+#[test]
+fn a_restarted_task_stops_first_under_start_first_only_if_the_spec_that_it_keeps_says_so() {
+    for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+        let mut history = History::new(spec("web", 1, order));
+        let earlier = history.service().spec_version;
+        let mut next = spec("web", 1, UpdateOrder::StartFirst);
+        Arc::make_mut(&mut next.task).container.image = "next".into();
+        history.update(next);
+        history.set_update_state(UpdateState::Updating).unwrap();
+        let _ = history.set_update_state(UpdateState::Paused);
+        let mut copy = history.create("copy", 1, DesiredState::Ready);
+        if let Change::CreateTask(task) = &mut copy {
+            task.spec_version = earlier;
+        }
+        (history.commit(vec![mark("first", ReplaceReason::Restart), copy])).unwrap();
+        history.idle(VIEW_AGE + 1);
+        let verdict = history.commit(vec![set_desired("first", DesiredState::Shutdown)]);
+        assert_verdict(verdict, order == UpdateOrder::StopFirst, "start-first");
     }
 }

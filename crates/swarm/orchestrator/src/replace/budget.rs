@@ -158,8 +158,10 @@ impl Budget {
                 return Occupation::Busy;
             }
         }
+        // A pause would give a slot whose restart is due a turn of its own.
+        let is_due = self.step == Step::Restart && new.is_marked();
+        let task = new.task.as_deref().filter(|_| !is_due);
         // The task may predate this update and still match its spec.
-        let task = new.task.as_deref();
         let task =
             task.filter(|it| self.step.is_paced() && it.spec_version == plan.version_of(slot));
         let delayed = task
@@ -174,7 +176,7 @@ impl Budget {
     /// Whether the slot's newest task, which does not run yet, uses the budget.
     fn waits_for(&self, plan: &ServicePlan<'_>, members: &[Member], index: usize) -> bool {
         let new = &members[index];
-        let old = members.iter().find(|m| m.is_wanted() && m.is_running());
+        let old = members.iter().find(|m| m.is_in_service());
         if self.step.updates() {
             // A task that cannot move says nothing about the new spec.
             return !(new.is_refused() && old.is_some_and(|m| m.is_leaving() || !m.dirty));
@@ -182,7 +184,7 @@ impl Budget {
         let task = new.task.as_deref();
         if new.is_refused() {
             let is_paused = |task| plan.view.claims_of(task).iter().any(|it| it.is_paused());
-            return old.is_none() && task.is_some_and(is_paused);
+            return task.is_some_and(is_paused);
         }
         let was_taken_out = old.is_none() && was_stopped_on_purpose(members);
         let paused_at = plan.status().filter(|_| updater::is_paused(plan));

@@ -46,10 +46,11 @@ pub(crate) fn written(plan: &ServicePlan<'_>) -> Option<UpdateOrder> {
         .or(given_up.filter(|it| *it == UpdateOrder::StopFirst))
 }
 
-/// For a task that leaves its node and keeps an earlier spec, the order that this one sets. The service's spec cannot
+/// For a task that moves or is restarted, and keeps an earlier spec, the order that this one sets. The service's spec cannot
 /// allow a second task of that. If the history no longer has the spec, it may have been stop-first.
 fn of_earlier_spec(plan: &ServicePlan<'_>, slot: &SlotKey) -> Option<Option<UpdateOrder>> {
-    let old = plan.slots[slot].iter().find(|m| m.is_leaving())?;
+    let is_replaced = |m: &&Member| m.is_leaving() || (m.is_wanted() && m.is_marked());
+    let old = plan.slots[slot].iter().find(is_replaced)?;
     let task = old.task.as_deref()?;
     if plan.version_of(slot) == plan.service.spec_version {
         return None;
@@ -98,8 +99,8 @@ pub fn exclusive_mounts(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
 fn choose(plan: &ServicePlan<'_>, slot: &SlotKey, members: &[Member]) -> UpdateOrder {
     let spec = plan.spec_of(slot);
     let is_prepared_in_place =
-        |m: &Member| m.is_wanted() && !m.is_stale() && running_predecessor(members, m).is_some();
-    let old = members.iter().find(|m| m.is_wanted() && m.is_running());
+        |m: &Member| m.is_wanted() && running_predecessor(members, m).is_some();
+    let old = members.iter().find(|m| m.is_in_service());
     let may_overlap = |task: &Task| {
         // Only a node knows the volumes that an image declares.
         let details = task
@@ -117,7 +118,6 @@ fn choose(plan: &ServicePlan<'_>, slot: &SlotKey, members: &[Member]) -> UpdateO
             )
     };
     let starts_first = (spec.replicas() > 1 || spec.is_routed())
-        && !spec.mode.is_job()
         && !members.iter().any(is_prepared_in_place)
         && old.and_then(|m| m.task.as_deref()).is_some_and(may_overlap);
     match starts_first {

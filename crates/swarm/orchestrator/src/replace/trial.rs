@@ -18,8 +18,9 @@ const CLIENT_MARGIN: Duration = Duration::from_secs(1);
 /// Whether an update is under way whose tasks are on trial. One that continues after failures has no use for that.
 pub(crate) fn applies(plan: &ServicePlan<'_>) -> bool {
     let cause = plan.service.history.last().map(|revision| revision.cause);
+    // Each write of the spec clears the status, which the updater sets again only at the end of the next pass.
     plan.status()
-        .is_some_and(|it| it.state == UpdateState::Updating)
+        .is_none_or(|it| it.state == UpdateState::Updating)
         && matches!(cause, Some(RevisionCause::Update))
         && updater::config(plan).failure_action != FailureAction::Continue
         && changes_tasks(plan)
@@ -63,8 +64,7 @@ pub(crate) fn length(config: &UpdateConfig, task: &Task) -> Duration {
 pub(crate) fn end(config: &UpdateConfig, member: &Member) -> Option<Timestamp> {
     let task = member.task.as_deref().filter(|task| {
         member.current
-            && member.is_wanted()
-            && member.is_running()
+            && member.is_in_service()
             && member.placement != PlacementState::Silent
             && task.status.error.is_empty()
             && !task.status.unready

@@ -1,10 +1,11 @@
 //! Claims of volumes: when they are adopted and marked, and what they mean for the tasks.
 
+use super::update::mark;
 use super::world::{SECOND, World, config, force, image, restart};
 use crate::{claims_to_adopt, silence_reason};
 use model::container::{Mount, MountKind};
 use model::service::{UpdateOrder, UpdateState};
-use model::task::{ContainerStatus, RestartCondition};
+use model::task::{ContainerStatus, ReplaceReason, RestartCondition};
 use model::volume::moves::{MoveChange, Pass, Phase, Progress};
 use model::{
     Availability, Change, Claim, ClaimState, DesiredState, Mode, NodeState, ServiceSpec, TaskState,
@@ -44,11 +45,39 @@ fn with_claims(mut world: World) -> World {
     world
 }
 
+fn enter(phase: Phase) -> Change {
+    Change::Move(MoveChange::Enter {
+        id: "m".into(),
+        phase,
+        error: String::new(),
+    })
+}
+
 impl World {
     fn claim(&mut self, node: &str, mark: &str, state: ClaimState) {
         let node = self.store.node(&node.into()).unwrap();
         let claim = Claim::with_mark("data".into(), mark.into(), "s", node, state);
         self.commit(vec![Change::CreateClaim(Box::new(claim))]);
+    }
+
+    fn stop_for_a_move(&mut self, volume: &str) {
+        self.commit(vec![
+            Change::Move(MoveChange::Begin {
+                id: "m".into(),
+                volumes: vec![volume.into()],
+                receiver: "n2".into(),
+            }),
+            enter(Phase::Copying),
+            Change::Move(MoveChange::Progress {
+                id: "m".into(),
+                volume: volume.into(),
+                pass: Pass::First,
+                progress: Progress::default(),
+                copied: true,
+            }),
+            enter(Phase::Stopping),
+        ]);
+        self.settle();
     }
 
     fn claim_state(&self) -> Option<ClaimState> {
@@ -192,30 +221,7 @@ fn a_move_stops_the_task_and_its_pause_does_not_count_towards_a_deadline() {
         image(s, "hung");
         s.progress_deadline = Some(10 * SECOND);
     });
-    let enter = |phase| {
-        Change::Move(MoveChange::Enter {
-            id: "m".into(),
-            phase,
-            error: String::new(),
-        })
-    };
-    world.commit(vec![
-        Change::Move(MoveChange::Begin {
-            id: "m".into(),
-            volumes: vec!["data".into()],
-            receiver: "n2".into(),
-        }),
-        enter(Phase::Copying),
-        Change::Move(MoveChange::Progress {
-            id: "m".into(),
-            volume: "data".into(),
-            pass: Pass::First,
-            progress: Progress::default(),
-            copied: true,
-        }),
-        enter(Phase::Stopping),
-    ]);
-    world.settle();
+    world.stop_for_a_move("data");
     assert_eq!(world.on("n1"), 0);
     world.advance(60 * SECOND);
     world.commit(vec![enter(Phase::Failed)]);
@@ -238,5 +244,24 @@ fn scaling_down_keeps_the_lowest_slots_only_if_each_has_a_claimed_volume() {
         world.end(1, TaskState::Failed);
         world.update(|s| s.mode = Mode::Replicated { replicas: Some(1) });
         assert!(world.show().starts_with(kept), "{source}");
+    }
+}
+
+#[test]
+fn a_restart_waits_for_a_slot_whose_volume_is_moving_but_not_for_one_whose_node_is_paused() {
+    for is_moving in [true, false] {
+        let mut world = world();
+        world.create(2, |it| mount(it, "data-{{.Task.Slot}}", false));
+        world.update(force);
+        world.advance(60 * SECOND);
+        if is_moving {
+            world.stop_for_a_move("data-1");
+        } else {
+            world.node("n1", NodeState::Ready, Availability::Pause);
+            world.end(1, TaskState::Failed);
+        }
+        assert!(world.live(1).is_refused(), "{}", world.show());
+        let marked = mark(&mut world, &[2], ReplaceReason::Restart);
+        assert_eq!(world.live(2).id == marked[0], is_moving, "{}", world.show());
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct Invariants {
     completed: BTreeSet<RunSlot>,
     /// Services that have legitimately had two tasks in a slot.
     start_first: BTreeSet<ServiceId>,
-    drained_start_first: bool,
+    pub(super) drained_start_first: bool,
     /// Whether agents report what the choice of start-first needs.
     pub(super) has_details: bool,
 }

@@ -30,7 +30,7 @@ pub(super) fn task(spec: &mut ServiceSpec) -> &mut TaskSpec {
     Arc::make_mut(&mut spec.task)
 }
 
-fn bind(spec: &mut ServiceSpec, read_only: bool) {
+pub(super) fn bind(spec: &mut ServiceSpec, read_only: bool) {
     task(spec).container.mounts = vec![Mount {
         kind: MountKind::Bind(None),
         source: "/srv".into(),

@@ -19,7 +19,7 @@ fn preparing() -> World {
     world
 }
 
-fn publish(spec: &mut ServiceSpec, published: u16) {
+pub(super) fn publish(spec: &mut ServiceSpec, published: u16) {
     let port = Port {
         name: String::new(),
         protocol: Protocol::Tcp,

@@ -1,10 +1,14 @@
 //! The trial of a changed spec, and the default deadline.
 
+use super::budget::task_of;
+use super::overlaps::with;
 use super::world::{Behaviour, SECOND, World, config, force, image};
+use crate::plan::{Member, PlacementState};
+use crate::replace::trial::{end, has_open_trial};
 use model::network::{Port, Protocol, PublishMode};
 use model::service::{EndpointSpec, FailureAction, UpdateOrder, UpdateState};
 use model::task::ContainerDetails;
-use model::{ServiceSpec, Task, TaskState, TaskStatus};
+use model::{Availability, DesiredState, Mode, ServiceSpec, Task, TaskState, TaskStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -231,4 +235,60 @@ fn the_default_deadline_leaves_a_task_its_grace_period() {
     assert_eq!(world.update_state(), Some(UpdateState::Updating));
     world.advance(MINUTE);
     assert_eq!(world.update_state(), Some(UpdateState::Paused));
+}
+
+fn is_on_trial(world: &World) -> bool {
+    assert_eq!(world.update_state(), Some(UpdateState::Updating));
+    has_open_trial(world.now, &world.store, world.service())
+}
+
+#[test]
+fn a_forced_restart_after_a_finished_update_has_no_trial() {
+    let mut world = with(1, |_| {});
+    world.update(|it| image(it, "new"));
+    assert!(is_on_trial(&world));
+    world.advance(MINUTE);
+    world.update(force);
+    assert!(!is_on_trial(&world));
+}
+
+#[test]
+fn a_change_that_replaces_no_task_does_not_end_the_trial() {
+    let mut world = with(2, |_| {});
+    world.update(|it| image(it, "new"));
+    world.update(|it| it.mode = Mode::Replicated { replicas: Some(3) });
+    world.check("1:running,running 2:running 3:running");
+    world.advance(MINUTE);
+    world.check("1:shutdown,running 2:shutdown,running 3:running");
+}
+
+#[test]
+fn a_node_that_has_missed_a_rollback_follows_it_without_a_trial() {
+    let mut world = World::with_details(&["n1"], None);
+    world.create_as("s", Mode::Global, |_| {});
+    world.update(|it| image(it, "new"));
+    world.advance(MINUTE);
+    world.node_spec("n1", |it| it.availability = Availability::Pause);
+    world.roll_back();
+    world.advance(MINUTE);
+    world.node_spec("n1", |it| it.availability = Availability::Active);
+    assert!(!is_on_trial(&world));
+}
+
+#[test]
+fn only_a_task_of_the_new_spec_that_is_known_to_serve_can_pass_the_trial() {
+    let world = with(1, |_| {});
+    let config = world.service().spec.update_config();
+    assert!(end(&config, &world.members()[0]).is_some());
+    let edits: [fn(&mut Member); 4] = [
+        |it| it.current = false,
+        |it| it.desired = DesiredState::Shutdown,
+        |it| task_of(it).status.state = TaskState::Failed,
+        |it| it.placement = PlacementState::Silent,
+    ];
+    for (index, edit) in edits.into_iter().enumerate() {
+        let mut member = world.members().remove(0);
+        edit(&mut member);
+        assert_eq!(end(&config, &member), None, "case {index}");
+    }
 }
