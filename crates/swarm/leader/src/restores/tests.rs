@@ -240,3 +240,28 @@ fn the_switch_to_a_chosen_copy_fails_where_a_restore_would_wait_or_copy() {
         );
     }
 }
+
+#[test]
+fn an_undo_needs_a_replaced_volume_and_a_standby_of_its_former_data() {
+    let with_standby = |mark| facts(vec![node("b", NodeState::Ready, &[("last", mark)])], "new");
+    let early = restore(RestorePhase::Failed);
+    let refusal = super::undo(&early, &with_standby("old.standby").found).unwrap_err();
+    assert!(refusal.contains("nothing to undo"), "{refusal}");
+    let mut last = restore(RestorePhase::Switching);
+    last.volumes[0].standby = "last".into();
+    let refusal = super::undo(&last, &with_standby("other.standby").found).unwrap_err();
+    assert!(refusal.contains("no longer exists"), "{refusal}");
+    let own = facts(vec![node("a", NodeState::Ready, &[("kept", "old")])], "new");
+    assert_eq!(super::undo(&last, &own.found), Ok(last.undo()));
+}
+
+#[test]
+fn a_cancelled_switch_to_a_chosen_copy_does_not_wait_for_its_report() {
+    let mut open = restore(RestorePhase::Copying);
+    (open.volumes[0].is_chosen, open.is_cancelled) = (true, true);
+    next(
+        &mut open,
+        &facts(vec![node("a", NodeState::Ready, &[])], "old"),
+    );
+    assert_eq!(open.phase, RestorePhase::Failed);
+}

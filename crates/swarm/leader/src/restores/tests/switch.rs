@@ -116,3 +116,29 @@ fn an_old_copy_belongs_to_one_volume() {
     assert!(old_copy(&found, "data", "old").is_some());
     assert!(old_copy(&found, "logs", "old").is_none());
 }
+
+#[test]
+fn an_undo_from_a_standby_is_switched_on_the_node_of_that() {
+    let cases: [(&[&str], _, _); 3] = [
+        // Only the claim is missing.
+        (
+            &["a data new", "b data back new"],
+            "a new",
+            "take data on b",
+        ),
+        (&["a data new", "b data back new"], "b back new", "switched"),
+        // The copy has the volume's name, but has yet to get a mark of its own.
+        (
+            &["b data old"],
+            "b old",
+            "no node reports the former data of volume data",
+        ),
+    ];
+    for (copies, claim, expected) in cases {
+        let mut open = undo();
+        let volume = &mut open.volumes[0];
+        (volume.to, volume.copy, volume.is_chosen) = ("b".into(), "kept".into(), true);
+        let step = step(open, &reported(copies, claim));
+        assert_eq!(step, expected, "{copies:?}, {claim}");
+    }
+}

@@ -153,3 +153,22 @@ fn a_restore_without_its_claim_fails_only_if_it_has_switched_nothing() {
         "volume data has no claim any more"
     );
 }
+
+#[test]
+fn a_job_on_a_node_that_is_down_does_not_keep_the_services_running() {
+    let job = Task {
+        desired: DesiredState::Complete,
+        ..task("job", "data")
+    };
+    let facts = with_task(NodeState::Down, job);
+    let outcome = outcome(&mut restore(RestorePhase::Copying), &facts);
+    assert_eq!(outcome, "stopping");
+}
+
+#[test]
+fn a_forced_restore_waits_for_the_tasks_of_a_node_that_has_returned() {
+    let mut open = stopped(RestorePhase::Stopping);
+    open.volumes[0].is_forced = true;
+    let facts = with_task(NodeState::Ready, task("db", "data"));
+    assert_eq!(outcome(&mut open, &facts), "AwaitTasks");
+}
