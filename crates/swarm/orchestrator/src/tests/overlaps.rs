@@ -310,3 +310,20 @@ fn a_canary_returns_to_the_stable_spec_in_its_own_order() {
         (Some(1), Some(4))
     );
 }
+
+#[test]
+fn a_stable_slot_that_is_being_restarted_does_not_become_a_canary_for_that() {
+    let mut world = with(4, start_first);
+    world.update(|it| {
+        constraints(it, &["node.labels.disk==none"]);
+        force(it);
+        it.update_canary = 2;
+    });
+    world.hang();
+    mark(&mut world, &[4], ReplaceReason::Restart);
+    assert!(
+        world.show().ends_with(" 4:running,starting(running)"),
+        "{}",
+        world.show()
+    );
+}

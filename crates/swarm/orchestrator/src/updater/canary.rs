@@ -124,12 +124,15 @@ fn was_canary(member: &Member, since: u64) -> bool {
 
 fn rank(plan: &ServicePlan<'_>, slot: &SlotKey, since: u64) -> Rank {
     let members = plan.slots.get(slot).map_or(&[][..], Vec::as_slice);
+    let is_in_service = members.iter().any(Member::is_in_service);
     let of_member = |member: &Member| match (member.current, member.is_running()) {
         (true, true) => Rank::RunningCanary,
         (true, false) => Rank::StartingCanary,
         _ if was_canary(member, since) => Rank::FormerCanary,
         _ if member.placement != PlacementState::Held => Rank::Doubtful,
         (false, true) => Rank::Running,
+        // The running task decides. A slot that was chosen for its stable successor would lose that again and again.
+        (false, false) if is_in_service => Rank::Doubtful,
         (false, false) => Rank::OutOfService,
     };
     let wanted = members.iter().filter(|m| m.is_wanted()).map(of_member);
