@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 74] = [
+const REGRESSION_SEEDS: [u64; 77] = [
     249,
     302,
     343,
@@ -84,6 +84,9 @@ const REGRESSION_SEEDS: [u64; 74] = [
     9_400_001_701,
     9_400_002_184,
     9_500_001_209,
+    9_600_000_147,
+    9_600_001_093,
+    9_600_003_304,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

@@ -10,6 +10,7 @@ use model::service::UpdateState;
 use model::what_if::{Effect, EffectKind, HostLoss};
 use model::{NodeId, Service, TaskId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use store::Store;
 
@@ -30,6 +31,8 @@ pub(super) struct Rehearsal {
     prediction: Prediction,
     /// The containers of each service before the loss.
     before: BTreeMap<String, usize>,
+    /// The services at that time. One whose canary is lost may roll back to fewer replicas.
+    services: Vec<Arc<Service>>,
     outages: Outages,
 }
 
@@ -188,6 +191,7 @@ impl World {
             had_router: !self.routers().is_empty(),
             prediction: Prediction::new(&view, &facts, loss),
             before: self.containers_of_services(),
+            services: view.services().cloned().collect(),
             outages: BTreeMap::new(),
         };
         // The answer is about one fault, and the death of a daemon may still be waiting for its next write.
@@ -211,6 +215,7 @@ impl World {
             host,
             had_router,
             before,
+            services,
             outages,
             prediction,
             ..
@@ -253,7 +258,8 @@ impl World {
             return false;
         }
         let fewer = now.iter().filter(|(name, count)| {
-            let service = view.service_by_name(name).zip(before.get(*name));
+            let service = services.iter().find(|it| it.spec.name == **name);
+            let service = service.zip(before.get(*name));
             service.is_some_and(|(service, before)| lacks_replicas(service, *before, **count))
         });
         outages.extend(fewer.map(|(name, _)| ((EffectKind::Replicas, name.clone()), passed)));

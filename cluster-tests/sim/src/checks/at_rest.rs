@@ -2,7 +2,7 @@
 
 use super::super::world::World;
 use super::super::{HOSTS, MANAGERS};
-use super::placement::{can_accept, copies, most_per_node, must_leave, satisfies};
+use super::placement::{can_accept, copies, keeps_room, most_per_node, must_leave, satisfies};
 use super::secrets_and_configs::needed;
 use super::updates::{is_dirty, order_of};
 use super::{balance, canaries};
@@ -568,6 +568,7 @@ impl AtRest<'_> {
                 && task.node.as_ref().is_none_or(|own| *own == node.id)
                 && super::claims::home(view, task).is_none_or(|home| *home == node.id)
                 && (most == 0 || copies(view, task, &node.id, |_| true) < most)
+                && !keeps_room(view, node, task)
         })
     }
 }

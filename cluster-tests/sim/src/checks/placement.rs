@@ -249,6 +249,23 @@ pub(super) fn can_accept(view: &Store, spec: &TaskSpec, node: &Node) -> bool {
         && satisfies(spec, node)
 }
 
+/// Whether `task`, which could run elsewhere, would take the room of tasks that wait for their volumes on this node.
+pub(super) fn keeps_room(view: &Store, node: &Node, task: &Task) -> bool {
+    let home = |task| super::claims::claimed_node(view, task);
+    let pending = |it: &&Arc<Task>| it.is_wanted() && it.status.state == TaskState::Pending;
+    let awaited = view.tasks().filter(pending);
+    let awaited = awaited.filter(|it| home(it) == Some(&node.id));
+    let (mut cpus, mut memory) = reserved(view, &node.id);
+    for asked in awaited
+        .map(|it| it.spec.reservations())
+        .chain([task.spec.reservations()])
+    {
+        (cpus, memory) = (cpus + asked.nano_cpus, memory + asked.memory_bytes);
+    }
+    let has = capacity(node);
+    home(task).is_none() && (cpus > has.0 || memory > has.1)
+}
+
 /// Whether the node still meets the requirements of a task on it and of the task's service.
 pub(super) fn suits(view: &Store, service: &Service, task: &Task, node: &Arc<Node>) -> bool {
     let (reserved, has) = (reserved(view, &node.id), capacity(node));

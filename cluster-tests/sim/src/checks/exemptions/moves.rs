@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::checks::balance::has_emptier_host;
+use crate::checks::placement::keeps_room;
 use crate::checks::updates::yields_its_turn;
 use model::SlotKey;
 
@@ -181,5 +182,48 @@ fn a_restarted_task_stops_first_under_start_first_only_if_the_spec_that_it_keeps
         history.idle(VIEW_AGE + 1);
         let verdict = history.commit(vec![set_desired("first", DesiredState::Shutdown)]);
         assert_verdict(verdict, order == UpdateOrder::StopFirst, "start-first");
+    }
+}
+
+#[test]
+fn a_node_keeps_its_room_only_for_a_task_whose_volume_is_there() {
+    use model::task::{ResourceRequirements, Resources};
+    let memory = |memory_bytes| Resources {
+        nano_cpus: 0,
+        memory_bytes,
+    };
+    for (holder, has, is_kept) in [("a", 3, true), ("a", 4, false), ("b", 3, false)] {
+        let mut queue = spec("queue", 2, UpdateOrder::StopFirst);
+        Arc::make_mut(&mut queue.task).resources = Some(ResourceRequirements {
+            reservations: Some(memory(2)),
+            ..Default::default()
+        });
+        let mut history = History::without_tasks(queue);
+        let holder = history.store.node(&holder.into()).unwrap();
+        let claim = Claim::with_mark(
+            "queue-1".into(),
+            "m".into(),
+            "queue",
+            holder,
+            ClaimState::Marked,
+        );
+        let mut changes = vec![Change::CreateClaim(Box::new(claim))];
+        for (task, slot) in [("tied", 1), ("free", 2)] {
+            changes.extend([
+                history.create(task, slot, DesiredState::Running),
+                refuse(task),
+            ]);
+        }
+        history.commit(changes).unwrap();
+        let mut node = Node::clone(history.store.node(&"a".into()).unwrap());
+        node.description.as_mut().unwrap().resources = memory(has);
+        let keeps = |task: &str| {
+            keeps_room(
+                &history.store,
+                &node,
+                history.store.task(&task.into()).unwrap(),
+            )
+        };
+        assert_eq!((keeps("free"), keeps("tied")), (is_kept, false));
     }
 }
