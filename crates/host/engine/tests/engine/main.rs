@@ -6,6 +6,7 @@ mod damaged_copies;
 mod filling;
 mod fixtures;
 mod former_primary;
+mod gates;
 mod health;
 mod keeping;
 mod leases;
