@@ -488,8 +488,16 @@ fn a_restored_swarm_deletes_nothing_while_it_waits_for_its_nodes() {
 #[test]
 fn only_a_disposable_stack_loses_its_variables_with_its_services() {
     let mut h = swarm();
-    for (user, stack, stays) in [("previews", "pr-1", false), ("team", "pr-2", true)] {
+    for (user, stack, stays) in [
+        ("previews", "pr-1", false),
+        ("team", "pr-2", true),
+        ("previews", "pr-3", false),
+    ] {
         deploy(&mut h, user, db(stack));
+        // Only its claim keeps it then.
+        if stack == "pr-3" {
+            remove_services(&mut h, stack);
+        }
         let edit = model::stack::VariableEdit {
             set: vec![model::stack::StackVariable {
                 name: "KEY".into(),

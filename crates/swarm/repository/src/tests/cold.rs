@@ -1,5 +1,6 @@
 //! Backups whose snapshot leaves out the files that were stored before it.
 
+use super::bucket::Bucket;
 use super::*;
 use std::os::unix::fs::PermissionsExt;
 use volume_copy::mirror::cold::{LeftOutFiles, Omission};
@@ -168,4 +169,46 @@ async fn a_backup_fails_if_anything_that_was_left_out_is_missing() {
     let copy = it.copy_without(cold);
     assert!(refusal(&copy).await.contains("has lost its data"));
     assert_eq!(it.list().await, Ok(Vec::new()));
+}
+
+#[tokio::test]
+async fn a_backup_does_not_build_on_a_damaged_directory_whose_files_are_cold() {
+    for ends_early in [false, true] {
+        let bucket = Bucket::start();
+        let it = Fixture::at(|_| bucket.1.clone());
+        it.shell("mkdir -p dir/empty; echo content >dir/file");
+        cool().await;
+        let first = it.copy_without(it.store_cold().await.1);
+        it.back_up_copy(&first).await.unwrap();
+        // The packs have been read back by then, so only the reading of the directory finds the damage.
+        let mut is_intact = true;
+        bucket.state().before_request = Some(Box::new(move |request, files| {
+            if request.starts_with("GET data/index/") && std::mem::take(&mut is_intact) {
+                let packs = files.iter_mut().filter(|it| it.0.starts_with("data/data/"));
+                packs.max_by_key(|it| it.1.len()).unwrap().1[40] ^= 1;
+            }
+        }));
+        // A mount point ends the walk before it reaches the directory.
+        it.shell("mkdir a");
+        if ends_early {
+            it.shell("mount -t tmpfs none a");
+        }
+        let stored = store_cold_files(it.access.clone(), it.volume.clone(), quiet()).await;
+        if ends_early {
+            it.shell("umount a");
+        }
+        // The record of the damage is an empty file, whose writing may fail.
+        bucket.state().files.retain(|_, bytes| !bytes.is_empty());
+        let backup = it.back_up_copy(&it.copy_without(stored.unwrap().1)).await;
+        it.assert_is_whole(&backup.unwrap()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_file_that_is_mostly_holes_is_left_to_the_snapshot_however_old_it_is() {
+    let it = Fixture::new();
+    it.shell("truncate -s 32M sparse; echo content >plain");
+    tokio::time::sleep(Duration::from_secs(32)).await;
+    cool().await;
+    assert_eq!(it.copy_without(it.store_cold().await.1).left_out(), "plain");
 }

@@ -93,17 +93,45 @@ fn no_backup_begins_while_the_volumes_are_switched() {
 }
 
 #[test]
-fn an_open_restore_outlives_the_services_of_its_stack() {
+fn an_open_restore_outlives_the_services_and_the_claims_of_its_stack() {
     let mut h = shop_with_volume();
     h.execute(step(&h, 1, 1, RestorePhase::Stopping)).unwrap();
     for name in ["db", "web"] {
         h.execute(Write::RemoveService(id(&h, name))).unwrap();
     }
+    h.advance(LONG);
+    let volume = "data".into();
+    h.write(vec![Change::RemoveClaim { volume }]);
     assert!(shop(&h).open_restore().is_some());
     h.execute(step(&h, 1, 2, RestorePhase::Succeeded)).unwrap();
 }
 
 /// The first or the next step of a restore of these volumes from backups.
+/// Managers of 0.7.0 apply the same entries, and must come to the same state.
+#[test]
+fn in_the_format_of_0_7_0_only_an_open_restore_keeps_a_stack() {
+    let mut h = Harness::new(&["a"]);
+    h.write(vec![Change::RaiseFormat { format: 8 }]);
+    h.set_volume_claims(true).unwrap();
+    deploy(&mut h, &[mounting(app("db", "v1"), "data")], &[]);
+    h.execute(step(&h, 1, 1, RestorePhase::Stopping)).unwrap();
+    h.execute(Write::RemoveService(id(&h, "db"))).unwrap();
+    let forget = |h: &mut Harness| {
+        let change = model::stack::StackChange {
+            name: "shop".into(),
+            after: 0,
+            step: model::stack::StackStep::Forget,
+        };
+        h.write(vec![Change::Stack(Box::new(change))]);
+    };
+    let changed = shop(&h).meta.changed;
+    forget(&mut h);
+    assert!(shop(&h).meta.changed > changed);
+    h.execute(step(&h, 1, 2, RestorePhase::Succeeded)).unwrap();
+    forget(&mut h);
+    assert!(h.store.claim("data").is_some() && h.store.stack("shop").is_none());
+}
+
 fn of_backups(
     h: &Harness,
     number: u64,

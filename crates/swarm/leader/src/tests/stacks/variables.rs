@@ -65,3 +65,24 @@ fn an_invalid_edit_changes_nothing() {
     let refusal = edit(&mut Harness::new(&["a"]), &[("KEY", "a")], &[]).unwrap_err();
     assert!(refusal.contains("end-hold"), "{refusal}");
 }
+
+#[test]
+fn a_stack_without_variables_stays_while_it_has_a_service_or_a_revision() {
+    let mut h = swarm_with(&[]);
+    edit(&mut h, &[("KEY", "")], &[]).unwrap();
+    h.create(app("tool", "v1"));
+    edit(&mut h, &[], &["KEY"]).unwrap();
+    assert!(h.store.stack("shop").is_some());
+
+    let mut h = swarm_with(&[app("web", "v1")]);
+    let (id, spec) = (id(&h, "web"), Arc::new(replicated("shop_web", 1)));
+    let if_version = h.store.service(&id).unwrap().meta.version;
+    h.write(vec![Change::UpdateService {
+        id,
+        if_version,
+        spec,
+        cause: model::service::RevisionCause::Update,
+        status: None,
+    }]);
+    assert_eq!(shop(&h).number(), 1);
+}
