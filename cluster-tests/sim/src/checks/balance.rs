@@ -119,17 +119,19 @@ impl Balance {
     }
 }
 
-/// Whether a host that could take the task has less to carry than `from`, once other services' marked tasks have left it.
+/// Whether a host that could take the task has less to carry than `from`, once other services' marked tasks have moved.
+/// Each of those counts on `from`, if it may go there.
 pub(super) fn has_emptier_host(view: &Store, service: &Service, from: &NodeId) -> bool {
+    let carries = |node: &NodeId, task: &Task| {
+        let is_there = task.placed_on() == Some(node);
+        let accepts = |it: &Arc<Node>| can_accept(view, &task.spec, it);
+        match task.service != service.id && task.replace == Some(ReplaceReason::Rebalance) {
+            true => node == from && (is_there || view.node(from).is_some_and(accepts)),
+            false => is_there,
+        }
+    };
     let size = |node: &NodeId| -> u64 {
-        let tasks = view
-            .tasks()
-            .filter(|it| it.is_wanted() && it.may_run() && it.placed_on() == Some(node))
-            .filter(|it| {
-                node == from
-                    || it.service == service.id
-                    || it.replace != Some(ReplaceReason::Rebalance)
-            });
+        let tasks = (view.tasks()).filter(|it| it.is_wanted() && it.may_run() && carries(node, it));
         tasks
             .map(|it| scheduler::size_of_task(view, &it.service))
             .sum()

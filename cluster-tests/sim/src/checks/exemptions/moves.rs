@@ -126,41 +126,55 @@ fn a_slot_keeps_a_further_stopped_task_only_while_another_has_yet_to_move() {
 }
 
 #[test]
-fn a_request_moves_a_task_to_an_equally_full_host_only_if_another_leaves_that() {
-    for does_leave in [true, false] {
+fn a_request_moves_a_task_to_an_equally_full_host_only_if_another_task_leaves_or_arrives() {
+    // The tasks of another service on `b`, of which the first may be marked for a move.
+    for (tasks, does_leave, constraint, expected) in [
+        (1, true, "node.role==worker", true),
+        (1, false, "node.role==worker", false),
+        (2, true, "node.role==worker", true),
+        (2, true, "node.hostname!=a", false),
+    ] {
         let mut history = History::new(spec("web", 1, UpdateOrder::StartFirst));
-        let (id, spec) = ("api".into(), spec("api", 1, UpdateOrder::StartFirst).into());
+        let mut api = spec("api", tasks, UpdateOrder::StartFirst);
+        constrain(&mut api, constraint);
+        let (id, spec) = ("api".into(), api.into());
         history
             .commit(vec![Change::CreateService { id, spec }])
             .unwrap();
-        let status = |state| TaskStatus::new(state, NOW, "");
-        let Change::CreateTask(new) = history.create("other", 1, DesiredState::Running) else {
-            unreachable!("it creates a task");
-        };
-        let changes = vec![
-            Change::CreateTask(NewTask {
-                service: "api".into(),
-                spec_version: history.store.index(),
-                ..new
-            }),
-            Change::AttachTask {
-                id: "other".into(),
-                attachments: Vec::new(),
-                status: status(TaskState::Pending),
-            },
-            Change::AssignTask {
-                id: "other".into(),
-                node: "b".into(),
-                generic: Vec::new(),
-                status: status(TaskState::Assigned),
-            },
-        ];
-        history.commit(changes).unwrap();
+        let (status, spec_version) = (
+            |state| TaskStatus::new(state, NOW, ""),
+            history.store.index(),
+        );
+        for slot in 1..=tasks {
+            let id = format!("other{slot}");
+            let Change::CreateTask(new) = history.create(&id, slot, DesiredState::Running) else {
+                unreachable!("it creates a task");
+            };
+            let changes = vec![
+                Change::CreateTask(NewTask {
+                    service: "api".into(),
+                    spec_version,
+                    ..new
+                }),
+                Change::AttachTask {
+                    id: id.as_str().into(),
+                    attachments: Vec::new(),
+                    status: status(TaskState::Pending),
+                },
+                Change::AssignTask {
+                    id: id.as_str().into(),
+                    node: "b".into(),
+                    generic: Vec::new(),
+                    status: status(TaskState::Assigned),
+                },
+            ];
+            history.commit(changes).unwrap();
+        }
         if does_leave {
-            let _ = history.commit(vec![mark("other", ReplaceReason::Rebalance)]);
+            let _ = history.commit(vec![mark("other1", ReplaceReason::Rebalance)]);
         }
         let has_one = has_emptier_host(&history.store, history.service(), &"a".into());
-        assert_eq!(has_one, does_leave);
+        assert_eq!(has_one, expected, "{tasks} {constraint}");
     }
 }
 
