@@ -502,3 +502,16 @@ fn a_global_canary_stays_on_its_paused_node_and_a_stopped_service_has_none() {
     world.update(|s| s.stopped = Some(0));
     assert_awaits(&mut world, "");
 }
+
+#[test]
+fn a_global_canary_leaves_a_paused_node_that_only_its_own_spec_excludes() {
+    let mut world = World::with_nodes(&["n1 disk=ssd", "n2 disk=ssd"]);
+    world.create_as("s", Mode::Global, |s| s.update_canary = 1);
+    world.update(|s| {
+        image(s, "v2");
+        constraints(s, &["node.labels.disk==ssd"]);
+    });
+    world.node("n1", NodeState::Ready, model::Availability::Pause);
+    world.label("n1", "disk=");
+    assert_awaits(&mut world, "v2");
+}

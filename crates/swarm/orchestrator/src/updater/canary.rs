@@ -8,7 +8,7 @@ use crate::global::{self, NodeEligibility};
 use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{restart, slot};
 use model::service::{UpdateState, UpdateStatus};
-use model::{DesiredState, SlotKey, Task, Timestamp};
+use model::{Availability, DesiredState, Node, SlotKey, Task, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -68,14 +68,25 @@ pub(crate) fn choose(plan: &mut ServicePlan<'_>) {
     candidates.sort_unstable();
     let chosen = candidates.into_iter().take(wanted).map(|(_, slot)| slot);
     let chosen: BTreeSet<SlotKey> = chosen.collect();
-    let mut unplaced = Vec::new();
+    // A paused node that only the new spec excludes would keep its canary beside the next one.
+    let is_excluded = |slot: &SlotKey| {
+        let is_paused = |node: &Arc<Node>| node.spec.availability == Availability::Pause;
+        matches!(slot, SlotKey::Node(id) if plan.view.node(id).is_some_and(is_paused))
+            && global::eligibility_of(plan, slot) == NodeEligibility::Leaves
+    };
+    let excluded = BTreeSet::from_iter(plan.keys().into_iter().filter(is_excluded));
+    let mut stopped = Vec::new();
     for (slot, members) in &mut plan.slots {
         let is_chosen = chosen.contains(slot);
         for (index, member) in members.iter_mut().enumerate() {
             let waits = member.is_wanted() && member.placement == PlacementState::None;
             let differs = |task: &Arc<Task>| task.spec != canary.stable.task;
-            if !is_chosen && waits && member.task.as_ref().is_some_and(differs) {
-                unplaced.push((slot.clone(), index));
+            // A task of a third spec may never find a node. Its slot gets a stable task, even while the update is paused.
+            let is_stuck = !is_chosen && waits && member.task.as_ref().is_some_and(differs);
+            let is_canary =
+                member.is_wanted() && member.current && was_canary(member, canary.since);
+            if is_stuck || (is_canary && excluded.contains(slot)) {
+                stopped.push((slot.clone(), index));
             }
             member.dirty = match is_chosen {
                 true => !member.current,
@@ -83,8 +94,7 @@ pub(crate) fn choose(plan: &mut ServicePlan<'_>) {
             };
         }
     }
-    // A task of a third spec may never find a node. Its slot gets a stable task, even while the update is paused.
-    for (slot, index) in unplaced {
+    for (slot, index) in stopped {
         plan.set_desired(&slot, index, DesiredState::Shutdown);
     }
     if plan.status().is_none() {
