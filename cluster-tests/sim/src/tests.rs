@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 78] = [
+const REGRESSION_SEEDS: [u64; 81] = [
     249,
     302,
     343,
@@ -88,6 +88,9 @@ const REGRESSION_SEEDS: [u64; 78] = [
     9_600_001_093,
     9_600_003_304,
     9_700_001_354,
+    9_700_004_073,
+    9_700_004_270,
+    9_700_004_446,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

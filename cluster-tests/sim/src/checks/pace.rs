@@ -7,6 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{Changed, Event};
 
+/// The states in which a task has ended by itself.
+const ENDS: [TaskState; 3] = [TaskState::Complete, TaskState::Failed, TaskState::Rejected];
+
 /// The slots whose healthy task is being replaced, start-first or stop-first.
 #[derive(Default)]
 pub(super) struct Pace {
@@ -63,6 +66,7 @@ impl Pace {
                     false => !lately(s) && !yields_its_turn(step.view, id, s, is_restart),
                 });
                 let counted = counted.filter(|s| !repeats_attempt(step.view.tasks_in_slot(id, s)));
+                let counted = counted.filter(|s| !(is_restart && removes_failure(step, id, s)));
                 within_parallelism(step, id, counted.collect())?;
             }
         }
@@ -99,14 +103,25 @@ fn repeats_attempt(tasks: &[Arc<Task>]) -> bool {
     let waits = |old: &Arc<Task>| {
         old.is_wanted() && old.replace.is_some() && old.status.state == TaskState::Running
     };
-    let ends = [TaskState::Complete, TaskState::Failed, TaskState::Rejected];
     let has_ended = earlier
         .last()
-        .is_some_and(|it| ends.contains(&it.status.state));
+        .is_some_and(|it| ENDS.contains(&it.status.state));
     // The failed task may have been deleted, and is then only in the restarts of its successor.
     let is_counted = |old: &Arc<Task>| new.restarts.last() > old.restarts.last();
     (earlier.iter().filter(|it| waits(it)))
         .any(|old| has_ended || new.start_after.is_some() || is_counted(old))
+}
+
+/// Whether the step that repeats a failed attempt also removes that from the slot's history, so that nothing else shows it.
+fn removes_failure(step: &Step<'_>, id: &ServiceId, slot: &SlotKey) -> bool {
+    let next = step.view.tasks_in_slot(id, slot).last();
+    step.events.iter().any(|event| {
+        matches!(event, Event::Task(Changed { old: Some(old), new: None, .. })
+            if old.service == *id
+                && old.slot_key() == *slot
+                && ENDS.contains(&old.status.state)
+                && next.is_some_and(|it| it.meta.version == step.index && it.spec == old.spec))
+    })
 }
 
 fn within_parallelism(step: &Step<'_>, id: &ServiceId, slots: Vec<&SlotKey>) -> CheckResult {

@@ -4,7 +4,12 @@ use super::*;
 
 #[test]
 fn restarts_begin_together_only_if_one_repeats_a_failed_attempt() {
-    for (state, is_accepted) in [(TaskState::Failed, true), (TaskState::Shutdown, false)] {
+    for (state, is_removed, is_accepted) in [
+        (TaskState::Failed, false, true),
+        (TaskState::Failed, true, true),
+        (TaskState::Shutdown, false, false),
+        (TaskState::Shutdown, true, false),
+    ] {
         let mut history = History::new(spec("web", 2, UpdateOrder::StartFirst));
         history.place("other", 2, DesiredState::Running, TaskState::Running);
         let restarts = ["first", "other"].map(|id| Change::SetReplace {
@@ -17,7 +22,9 @@ fn restarts_begin_together_only_if_one_repeats_a_failed_attempt() {
         history.idle(VIEW_AGE + 1);
         let successors = [("third", 1), ("fourth", 2)]
             .map(|(id, slot)| history.create(id, slot, DesiredState::Running));
-        let verdict = history.commit(successors.into());
+        let id = "attempt".into();
+        let removal = is_removed.then_some(Change::RemoveTask { id });
+        let verdict = history.commit(successors.into_iter().chain(removal).collect());
         assert_verdict(verdict, is_accepted, "under parallelism 1");
     }
 }
