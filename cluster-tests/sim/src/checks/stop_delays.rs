@@ -34,7 +34,9 @@ pub(super) fn check(step: &Step<'_>) -> CheckResult {
             runs && !step.is_fresh(other.meta.changed)
         });
         let stays = task.placed_on().is_some_and(|node| step.is_healthy(node));
-        if is_early && has_others && stays && step.view.claims_held_by(task).is_empty() {
+        let is_claimed =
+            !step.view.claims_held_by(task).is_empty() || super::claims::is_paused(step, task);
+        if is_early && has_others && stays && !is_claimed {
             return Err(format!("task {id} is stopped before its stop delay"));
         }
     }
