@@ -28,6 +28,11 @@ pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
                 model::volume::claim::CLAIM_LABEL
             ));
         }
+        if let Some(now) = moved_to(view, &claim).map(Node::hostname) {
+            return precondition(format!(
+                "volume {volume} has moved from {host} to {now} since service {service} last ran: start it there with 'starling service update --constraint-add node.hostname=={now} {service}', or remove the service"
+            ));
+        }
         claims.entry(volume.clone()).or_insert(claim);
     }
     for service in view.services().filter(|service| service.is_idle()) {
@@ -43,6 +48,17 @@ pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
     }
     let create = |claim| Change::CreateClaim(Box::new(claim));
     Ok(claims.into_values().map(create).collect())
+}
+
+/// The node to which an earlier claim has taken the volume, if the node of `claim` is left with only a retired copy.
+fn moved_to<'a>(view: &'a Store, claim: &Claim) -> Option<&'a Node> {
+    let (volume, own) = (&claim.volume, view.node(&claim.node)?);
+    let has_volume = (own.copies.named.iter()).any(|it| it.get(volume).is_some())
+        || own.copies.list.iter().any(|it| it.name == *volume);
+    let has_retired = |mark: &String| own.copies.list.iter().any(|it| it.mark == *mark);
+    let mut copies = view.copies_of(volume).into_iter().filter(|_| !has_volume);
+    let moved = copies.find(|(_, it)| it.name == *volume && it.follows.iter().any(has_retired));
+    moved.map(|(node, _)| node)
 }
 
 /// Claims a volume that an operator has imported or chosen. Its node marks it at once if it has an earlier mark, and

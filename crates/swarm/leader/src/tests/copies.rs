@@ -5,6 +5,7 @@ mod doubts;
 use super::claims::{db, harness_with_db, mounting};
 use super::*;
 use model::volume::copies::{Copies, VolumeCopy};
+use model::volume::named::{NamedVolume, NamedVolumes};
 use model::{Availability, Claim};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -481,4 +482,48 @@ fn an_import_on_the_claimed_node_waits_for_no_task_that_is_stopping_or_has_not_s
     h.scale(&id, 0);
     h.choose("a", "import").unwrap();
     assert!(!h.store.is_meant_to_run(&task.id));
+}
+
+#[test]
+fn claims_are_not_turned_on_for_a_host_that_its_volume_has_left() {
+    // The copy on the host of the service's task, the one on another host, and whether that is refused.
+    let retired = |mark: &str| VolumeCopy {
+        name: "data.retired-1".into(),
+        ..copy(mark, &[])
+    };
+    for (own, other, is_refused) in [
+        (retired("old"), copy("new", &["old"]), true),
+        (retired("other"), copy("new", &["old"]), false),
+        (copy("old", &[]), copy("new", &["old"]), false),
+        (
+            retired("old"),
+            VolumeCopy {
+                follows: vec!["old".into()],
+                ..retired("new")
+            },
+            false,
+        ),
+    ] {
+        for has_new_volume in [false, true] {
+            let mut h = crate::tests::routing::newest(&["a", "b"]);
+            h.set_volume_claims(false).unwrap();
+            h.start(super::claims::on(&db(1), "a"));
+            h.has("b", std::slice::from_ref(&other));
+            let named = has_new_volume.then(|| NamedVolume {
+                name: "data".into(),
+                ..NamedVolume::default()
+            });
+            let copies = Copies {
+                is_reported: true,
+                list: [own.clone()].into(),
+                named: Some(NamedVolumes::bounded(Vec::from_iter(named), &[])),
+            };
+            let change = crate::volumes::copies::report(&h.store, &"a".into(), &copies);
+            h.write(Vec::from_iter(change));
+            let refusal = h.set_volume_claims(true).err().map(|it| it.to_string());
+            let expected = (is_refused && !has_new_volume).then_some(true);
+            let names_the_move = refusal.as_ref().map(|it| it.contains("has moved from"));
+            assert_eq!(names_the_move, expected, "{own:?} {other:?}: {refusal:?}");
+        }
+    }
 }
