@@ -4,6 +4,7 @@ use crate::snapshots::writer;
 use crate::support::Host;
 use engine::{ContainerConfig, NamespaceMode, NetworkMode, Phase, VolumeRequest};
 use model::volume::standby::Serve;
+use rustix::mount::{UnmountFlags, unmount};
 use sandbox::gate::Marks;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
@@ -194,9 +195,10 @@ impl Shop {
 
 impl Drop for Shop {
     fn drop(&mut self) {
-        // This removes the read-only mounts on the volumes.
-        if let Err(error) = self.host.engine().end_servers() {
-            eprintln!("servers are left: {error}");
+        // The engine covers a served volume with a read-only mount, and a reopened one no longer knows of that.
+        for volume in self.servers.keys() {
+            let data = self.host.path(&format!("data/volumes/{volume}/_data"));
+            while unmount(&data, UnmountFlags::DETACH).is_ok() {}
         }
     }
 }
