@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 83] = [
+const REGRESSION_SEEDS: [u64; 84] = [
     249,
     302,
     343,
@@ -92,6 +92,7 @@ const REGRESSION_SEEDS: [u64; 83] = [
     9_700_004_270,
     9_700_004_446,
     9_800_000_425,
+    9_800_000_610,
     9_800_000_860,
 ];
 /// The number of seeds that is enough to cover every kind of event.

@@ -507,6 +507,9 @@ impl AtRest<'_> {
             }
             TaskState::Running if self.another_is_held_up(slot) => Ok(SlotOutcome::Blocked),
             TaskState::Running => Err(format!("slot {slot} runs an old task: {}", task.id)),
+            TaskState::Pending if super::claims::names_doubt(view, task) => {
+                Ok(SlotOutcome::Blocked)
+            }
             TaskState::Pending if self.has_no_node(task) => {
                 if task.status.error.contains("node") {
                     Ok(SlotOutcome::Blocked)

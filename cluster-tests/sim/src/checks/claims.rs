@@ -76,6 +76,12 @@ pub(super) fn home<'a>(view: &'a Store, task: &Task) -> Option<&'a NodeId> {
     })
 }
 
+/// Whether the task says that it waits for an operator to choose among the copies of its volume.
+pub(super) fn names_doubt(view: &Store, task: &Task) -> bool {
+    let doubt = volume(task).and_then(|name| view.doubt(&name));
+    doubt.is_some_and(|it| task.status.error.contains(&it.problem))
+}
+
 /// Whether a move or a backup has paused the task's volume, or had when the leader decided.
 pub(super) fn is_paused(step: &Step<'_>, task: &Task) -> bool {
     let claim = volume(task).and_then(|name| step.view.claim(&name));

@@ -188,7 +188,7 @@ impl World {
         Call {
             host,
             period,
-            mut report,
+            report,
         }: Call,
     ) {
         let leads = |it: &Id| self.managers[*it].leading.is_some() && self.net.reaches(host, *it);
@@ -197,8 +197,6 @@ impl World {
             return;
         }
         let manager = *self.volumes.hosts.rng.pick(&leaders);
-        // These nodes run a release that reports no copies.
-        report.copies = None;
         let (at, node) = (self.clock_of(manager), report.node.clone());
         let (view, hosts) = (&self.managers[manager].store, &mut self.volumes.hosts);
         let now = Now {

@@ -241,3 +241,37 @@ fn a_node_keeps_its_room_only_for_a_task_whose_volume_is_there() {
         assert_eq!((keeps("free"), keeps("tied")), (is_kept, false));
     }
 }
+
+#[test]
+fn a_task_waits_for_a_choice_among_copies_only_if_there_is_one_and_it_says_so() {
+    use model::volume::copies::{Copies, VolumeCopy};
+    let problem = "volume data has no claim, but b has a copy that may be newer";
+    for (volume, error, is_accepted) in [
+        ("data", problem, true),
+        ("data", "no suitable node", false),
+        ("other", problem, false),
+    ] {
+        let mut history = History::without_tasks(spec("db", 1, UpdateOrder::StopFirst));
+        let copy = VolumeCopy {
+            name: volume.into(),
+            volume: volume.into(),
+            mark: "m".into(),
+            ..VolumeCopy::default()
+        };
+        let copies = Copies {
+            is_reported: true,
+            list: vec![copy].into(),
+            named: None,
+        };
+        let mut status = TaskStatus::new(TaskState::Pending, NOW, "");
+        status.error = error.into();
+        let (node, id) = ("b".into(), "first".into());
+        let changes = vec![
+            Change::SetNodeCopies { id: node, copies },
+            history.create("first", 1, DesiredState::Running),
+            Change::SetTaskStatus { id, status },
+        ];
+        history.commit(changes).unwrap();
+        assert_verdict(history.at_rest(), is_accepted, "has task first");
+    }
+}
