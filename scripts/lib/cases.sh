@@ -86,10 +86,13 @@ stop_host() {
 starling() { "$STARLING_BIN" "$@"; }
 
 # Builds as the gate does, in a subshell so that later release builds are not compiled by clippy.
+# The daemon is most of a first build, and the tests do not run it if STARLING_BIN names another.
 build_host_tests() (
     compile_with_clippy
+    product='--bin starling --bin starling-client'
+    [ -z "${STARLING_BIN:-}" ] || product=''
     # shellcheck disable=SC2086 # words on purpose
-    run cargo build --locked --workspace --test "$1" --bin starling --bin starling-client --bin starling-hosts ${test_features:-} \
+    run cargo build --locked --workspace --test "$1" $product --bin starling-hosts ${test_features:-} \
         --message-format json-render-diagnostics >"$work/build.json"
 )
 
