@@ -123,7 +123,7 @@ impl Load<'_> {
         ensure!(refusal.contains(FULL), "{refusal}");
         let archive = self.database.archive().display().to_string();
         let refusal = receiver.cli_refuses("volume import other", &[&archive])?;
-        ensure!(refusal.contains(NO_SPACE), "{refusal}");
+        ensure!(refusal.contains("reserve for running tasks"), "{refusal}");
         sh(receiver, "test ! -e data/volumes/other")?;
         self.fails_for_lack_of_space(source, receiver)
     }
