@@ -204,6 +204,7 @@ impl World {
                     new: Some(new),
                     ..
                 }) => self.check_claim(old, new),
+                Event::Claim(Changed { id, new: None, .. }) => self.claim_was_removed(id),
                 Event::Node(Changed { id, new: None, .. }) => self.node_was_removed(id),
                 Event::Node(Changed {
                     id,

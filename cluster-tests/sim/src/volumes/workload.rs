@@ -267,6 +267,14 @@ impl World {
         }
     }
 
+    /// An operator who releases a volume gives up its data, so any copy will do afterwards. Turning claims off gives up nothing.
+    pub(crate) fn claim_was_removed(&mut self, volume: &str) {
+        let view = &self.checker.reference;
+        if view.claims_are_on() && view.claim(volume).is_none() {
+            (self.volumes.hosts.history.outdated).retain(|(name, _)| name != volume);
+        }
+    }
+
     /// Checks that a starting task has the current copy of a volume that was moved.
     pub(crate) fn check_volume_at_start(&mut self, host: Id, id: &TaskId) {
         let task = &self.hosts[host].containers[id].task;
