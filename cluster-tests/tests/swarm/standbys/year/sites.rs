@@ -70,7 +70,7 @@ impl Sites<'_> {
             sh(
                 m1,
                 &format!(
-                    "starling stack deploy --resolve-image never --detach=false --protect site{site}"
+                    "starling stack deploy --resolve-image never --detach=false --protect --accept db:files site{site}"
                 ),
             )?;
         }
