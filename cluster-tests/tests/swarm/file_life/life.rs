@@ -131,7 +131,7 @@ impl<'a> Life<'a> {
             && (prunes || change.subjects.len() == 1)
             && !self.application.has(Origin::Nowhere);
         let is_by_previous = is_for_old_client && chance(&mut self.random, 20);
-        if !(is_by_previous && self.deploy_by_previous(prunes)?) {
+        if !(is_by_previous && self.deploy_by_previous(&change, prunes)?) {
             self.deploy_by_ours(&change, prunes)?;
         }
         self.lacks_record = false;
@@ -156,8 +156,9 @@ impl<'a> Life<'a> {
         Ok(())
     }
 
-    /// Returns whether it has deployed. Its own guards may refuse what is harmless, but the managers may not.
-    fn deploy_by_previous(&mut self, prunes: bool) -> Result<bool> {
+    /// Returns whether it has deployed. Its own guards may refuse what is harmless. The managers may only refuse a renamed writer,
+    /// which that client tries without the rest of its deploy.
+    fn deploy_by_previous(&mut self, change: &Change, prunes: bool) -> Result<bool> {
         let (client, files) = (
             self.clients.previous.display(),
             Checkout::LAPTOP.files(&self.project),
@@ -170,7 +171,11 @@ impl<'a> Life<'a> {
             return self.ensure_whole().map(|()| true);
         };
         let is_own = printed.contains("and nothing was changed:");
-        ensure!(is_own || !prunes, "a harmless deploy has failed: {printed}");
+        let is_renamed = change.left.is_some() && printed.contains("would be a second writer");
+        ensure!(
+            is_own || is_renamed || !prunes,
+            "a harmless deploy has failed: {printed}"
+        );
         self.log.push("  refused".into());
         Ok(false)
     }

@@ -51,7 +51,12 @@ pub(super) fn ways(printed: &str) -> Result<Vec<Vec<Way>>> {
     let losses = lines
         .chunk_by(|_, next| next.starts_with("    "))
         .map(|lines| {
-            let ways = Vec::from_iter(lines[1..].iter().copied().filter_map(Way::parse));
+            let remedies = match lines {
+                // What keeps a stack from being protected has its remedies on the same line.
+                [only] => Vec::from_iter(only.split("; or ")),
+                _ => lines[1..].to_vec(),
+            };
+            let ways = Vec::from_iter(remedies.into_iter().filter_map(Way::parse));
             ensure!(!ways.is_empty(), "this has no remedy: {lines:?}");
             Ok(ways)
         });
