@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 85] = [
+const REGRESSION_SEEDS: [u64; 87] = [
     249,
     302,
     343,
@@ -95,6 +95,8 @@ const REGRESSION_SEEDS: [u64; 85] = [
     9_800_000_610,
     9_800_000_860,
     9_900_000_505,
+    9_900_001_281,
+    9_900_001_431,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

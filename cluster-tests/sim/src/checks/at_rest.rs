@@ -295,7 +295,12 @@ impl AtRest<'_> {
         let last_run = tasks.iter().rfind(|t| t.running_at.is_some());
         let is_out = last_run.is_some_and(|t| t.status.state == TaskState::Shutdown)
             && self.view.tasks_of_service(&self.service.id).any(is_due);
-        let limit = limit.max(1) + i64::from(under_way) + i64::from(is_out);
+        // It also reads its deadline from the first attempt after one of its tasks has run.
+        let has_run = |t: &Arc<Task>| t.running_at.is_some() && self.has_current_spec(t);
+        let is_retried = under_way
+            && before.iter().any(has_run)
+            && before.last().is_some_and(|t| t.running_at.is_none());
+        let limit = limit.max(1) + i64::from(under_way) + i64::from(is_retried) + i64::from(is_out);
         if history as i64 > limit - 1 {
             let kept: Vec<_> = tasks
                 .iter()

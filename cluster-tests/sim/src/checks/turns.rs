@@ -4,6 +4,7 @@ use super::{CheckResult, Step};
 use model::node::{Availability, NodeState};
 use model::{DesiredState, Node, NodeId, ServiceId, SlotKey, Task, TaskId, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use store::{Changed, Event};
 
 /// The slots that are moving off a node that is drained gradually.
@@ -63,26 +64,25 @@ impl GradualDrains {
                     // A task that has exited is replaced at once, also beside one that is still to stop.
                     let is_restart = changed
                         .any(|t| matches!(t.status.state, TaskState::Complete | TaskState::Failed));
-                    // Its task was stopped earlier, for a successor that has failed or has no node. Another one takes nothing off the node.
-                    let mut here = tasks.iter().filter(|t| t.placed_on() == Some(&node.id));
-                    let is_refill = here.all(|t| !t.is_wanted() && t.meta.changed != step.index)
-                        && (tasks.iter()).any(|t| {
-                            t.status.state == TaskState::Rejected
-                                || (t.placed_on().is_none() && !t.status.error.is_empty())
-                        });
                     // A job's next run stops all tasks of the earlier one, wherever they are.
                     let is_next_run = view.service(service).is_some_and(|job| {
                         let mut here = tasks.iter().filter(|t| t.placed_on() == Some(&node.id));
                         job.spec.mode.is_job() && here.all(|t| t.spec_version != job.spec_version)
                     });
                     !is_restart
-                        && !is_refill
+                        && !is_refill(step, node, tasks)
                         && !is_next_run
                         && tasks.iter().any(|t| t.meta.version == step.index)
                 })
             });
             let fresh = step.is_fresh(node.meta.changed);
-            if begins && !fresh && most > 0 && moving.len() as u64 > most {
+            // The leader may not have known that a slot which had passed its turn has another successor.
+            let known = moving.iter().filter(|(service, slot)| {
+                let tasks = view.tasks_in_slot(service, &SlotKey::Replica(*slot));
+                let is_new = tasks.last().is_some_and(|t| step.is_fresh(t.meta.version));
+                !(is_new && is_refill(step, node, tasks))
+            });
+            if begins && !fresh && most > 0 && known.count() as u64 > most {
                 return Err(format!(
                     "{} tasks leave {} at once, and {most} may: {moving:?}",
                     moving.len(),
@@ -92,6 +92,17 @@ impl GradualDrains {
         }
         Ok(())
     }
+}
+
+/// Whether the slot's task was stopped earlier, for a successor that has failed or has no node. Another successor takes nothing
+/// off the node.
+fn is_refill(step: &Step<'_>, node: &Node, slot: &[Arc<Task>]) -> bool {
+    let mut here = slot.iter().filter(|t| t.placed_on() == Some(&node.id));
+    here.all(|t| !t.is_wanted() && t.meta.changed != step.index)
+        && slot.iter().any(|t| {
+            t.status.state == TaskState::Rejected
+                || (t.placed_on().is_none() && !t.status.error.is_empty())
+        })
 }
 
 fn is_drained_gradually(node: &Node) -> bool {

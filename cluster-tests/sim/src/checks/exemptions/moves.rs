@@ -38,6 +38,24 @@ fn a_drain_fills_a_second_slot_only_if_its_task_was_stopped_for_one_without_a_no
 }
 
 #[test]
+fn a_drain_goes_on_beside_a_second_successor_only_while_that_is_new() {
+    for (delay, is_accepted) in [(VIEW_AGE - 1, true), (VIEW_AGE, false)] {
+        let mut history = History::new(spec("web", 2, UpdateOrder::StartFirst));
+        history.place("other", 2, DesiredState::Running, TaskState::Running);
+        history.drain_start_first();
+        let successor = history.create("refused", 1, DesiredState::Running);
+        let stop = set_desired("first", DesiredState::Shutdown);
+        (history.commit(vec![successor, refuse("refused"), stop])).unwrap();
+        let withdrawal = set_desired("refused", DesiredState::Shutdown);
+        let again = history.create("again", 1, DesiredState::Running);
+        history.commit(vec![withdrawal, again]).unwrap();
+        history.idle(delay);
+        let next = history.create("next", 2, DesiredState::Running);
+        assert_verdict(history.commit(vec![next]), is_accepted, "2 ");
+    }
+}
+
+#[test]
 fn an_update_passes_a_slot_without_a_node_only_if_its_task_must_leave() {
     for (role, is_accepted) in [(Role::Manager, true), (Role::Worker, false)] {
         let mut web = spec("web", 1, UpdateOrder::StartFirst);
@@ -122,6 +140,23 @@ fn a_slot_keeps_a_further_stopped_task_only_while_another_has_yet_to_move() {
         history.commit(changes).unwrap();
         let what = history.at_rest().unwrap_err();
         assert_eq!(what.contains("keeps more tasks"), !is_due, "{what}");
+    }
+}
+
+#[test]
+fn an_update_keeps_a_second_task_only_if_that_is_an_attempt_after_one_that_ran() {
+    for (last, is_accepted) in [(TaskState::Ready, true), (TaskState::Running, false)] {
+        let mut history = History::without_tasks(spec("web", 1, UpdateOrder::StartFirst));
+        for id in ["1", "2", "3", "4", "5", "6"] {
+            let state = if id == "6" { last } else { TaskState::Running };
+            history.place(id, 1, DesiredState::Running, state);
+            let stop = set_desired(id, DesiredState::Shutdown);
+            let _ = history.commit(vec![stop, set_state(id, TaskState::Shutdown)]);
+        }
+        let _ = history.commit(vec![history.create("next", 1, DesiredState::Running)]);
+        let _ = history.set_update_state(UpdateState::Updating);
+        let what = history.at_rest().unwrap_err();
+        assert_eq!(what.contains("keeps more tasks"), !is_accepted, "{what}");
     }
 }
 
