@@ -14,6 +14,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use nix::sys::signal::Signal;
@@ -28,6 +29,9 @@ use super::wait::eventually;
 const BASE_VARIABLE: &str = "STARLING_HOSTS_DIR";
 /// On disk on most machines, unlike /tmp, and short: a socket's path has at most 107 bytes.
 const DEFAULT_BASE: &str = "/var/tmp/starling-hosts";
+/// Deleting the images of real applications takes minutes on a disk that discards each freed block. The keeper's other
+/// steps have shorter limits of their own.
+const TAKE_DOWN_DEADLINE: Duration = Duration::from_secs(600);
 
 /// Where the clusters of this machine have their directories.
 pub fn base_dir() -> PathBuf {
@@ -137,7 +141,7 @@ pub(super) fn take_down(dir: &Path) -> Result<()> {
 fn wait_until_down(dir: &Path) -> Result<()> {
     eventually(
         &format!("{} is taken down", dir.display()),
-        DEADLINE,
+        TAKE_DOWN_DEADLINE,
         || {
             ensure!(!dir.exists(), "it is still there");
             Ok(())
@@ -239,7 +243,7 @@ impl Keeper {
         drop(lifeline);
         let ended = eventually(
             &format!("{} is taken down", self.dir.display()),
-            DEADLINE,
+            TAKE_DOWN_DEADLINE,
             || {
                 process
                     .try_wait()?
