@@ -240,7 +240,7 @@ impl World {
         started: Timestamp,
         number: u32,
     ) {
-        let (calm, has_daemon) = (self.calm, self.hosts[host].daemon.is_some());
+        let calm = self.calm;
         let falters = self.rng.chance(7);
         if self.hosts[host].boot != boot {
             return;
@@ -263,8 +263,8 @@ impl World {
             _ if number >= CHECKS => Health::Unhealthy(why),
             _ => Health::Starting(why),
         };
-        container.was_healthy |= health == Health::Healthy;
-        container.was_seen_healthy |= health == Health::Healthy && has_daemon;
+        let is_healthy = health == Health::Healthy;
+        container.was_healthy |= is_healthy;
         let changed = container.health.replace(health.clone()) != Some(health.clone());
         let number = number + 1;
         let check = Event::HealthCheck {
@@ -277,7 +277,12 @@ impl World {
         self.after(CHECK_EVERY, check);
         if changed {
             self.trace(|| format!("host {host}: {task} is {health:?}"));
-            self.step_worker(host, Input::Did(task, Outcome::Health(health)));
+            self.step_worker(host, Input::Did(task.clone(), Outcome::Health(health)));
+        }
+        // This comes last, because the daemon may die before it has recorded the result.
+        let state = &mut self.hosts[host];
+        if let Some(container) = state.containers.get_mut(&task) {
+            container.was_seen_healthy |= is_healthy && state.daemon.is_some();
         }
     }
 

@@ -71,7 +71,7 @@ pub(super) struct Container {
     pub(super) health: Option<Health>,
     /// Its health check has succeeded at some time.
     pub(super) was_healthy: bool,
-    /// A daemon ran at such a time. One that returns later sees only the last result.
+    /// A daemon has survived such a result. One that returns later sees only the last result.
     pub(super) was_seen_healthy: bool,
 }
 
