@@ -6,11 +6,12 @@ mod shop;
 mod single;
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::hosts::service::{self, Watch};
-use cluster_tests::hosts::visitors::Visitors;
+use cluster_tests::hosts::visitors::{Visitors, ask};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
 use serde_json::Value;
 
@@ -168,9 +169,27 @@ fn create_service(story: &Story, cluster: &Cluster) -> Result<()> {
             ];
             run(host, &[&create[..], &policy, &program].concat())?;
             service::settled(&host.api(), SERVICE, REPLICAS, STEP_LIMIT)?;
+            wait_until_served(cluster)?;
             run(host, &["service", "ps", SERVICE])
         },
     )
+}
+
+/// Waits until each replica has answered through each manager. A task runs before it listens, and before other hosts know it.
+fn wait_until_served(cluster: &Cluster) -> Result<()> {
+    let client = cluster.host("w1");
+    for manager in cluster.managers() {
+        let address = SocketAddr::from((manager.address(), PORT));
+        let mut pages = BTreeSet::new();
+        eventually("each replica answers", STEP_LIMIT, || {
+            for _ in 0..REPLICAS {
+                pages.insert(client.in_network(|| ask(address))?);
+            }
+            ensure!(pages.len() == REPLICAS, "{address} has served {pages:?}");
+            Ok(())
+        })?;
+    }
+    Ok(())
 }
 
 /// Checks and prints the results of the requests since the last call.
