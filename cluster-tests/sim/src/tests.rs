@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 88] = [
+const REGRESSION_SEEDS: [u64; 89] = [
     249,
     302,
     343,
@@ -98,6 +98,7 @@ const REGRESSION_SEEDS: [u64; 88] = [
     9_900_001_281,
     9_900_001_431,
     9_900_004_454,
+    9_900_005_668,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

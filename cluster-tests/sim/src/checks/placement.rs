@@ -78,11 +78,16 @@ pub(super) fn satisfies(spec: &TaskSpec, node: &Node) -> bool {
     constraint::parse_all(constraints).is_ok_and(|all| all.iter().all(|c| c.matches(node)))
 }
 
-/// Whether the task's node is drained, or no longer satisfies its constraints.
+/// Whether the task's node is drained, no longer satisfies its constraints, or has changed and breaks those of its service.
 pub(super) fn must_leave(view: &Store, task: &Task) -> bool {
     let node = task.placed_on().and_then(|id| view.node(id));
     node.is_some_and(|it| {
-        it.spec.availability == model::Availability::Drain || !satisfies(&task.spec, it)
+        let breaks_current = view.service(&task.service).is_some_and(|service| {
+            it.meta.version > service.spec_version && !satisfies(&service.spec.task, it)
+        });
+        it.spec.availability == model::Availability::Drain
+            || !satisfies(&task.spec, it)
+            || breaks_current
     })
 }
 

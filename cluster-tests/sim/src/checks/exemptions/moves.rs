@@ -74,6 +74,34 @@ fn an_update_passes_a_slot_without_a_node_only_if_its_task_must_leave() {
 }
 
 #[test]
+fn a_new_constraint_makes_an_old_task_leave_only_if_its_node_changes_afterwards() {
+    for (does_node_change_first, is_accepted) in [(false, true), (true, false)] {
+        let mut web = spec("web", 1, UpdateOrder::StartFirst);
+        let mut history = History::new(web.clone());
+        constrain(&mut web, "node.labels.zone!=b");
+        let node = history.store.node(&"a".into()).unwrap();
+        let (id, if_version, mut spec) = (node.id.clone(), node.meta.version, node.spec.clone());
+        spec.labels.insert("zone".into(), "b".into());
+        let label = vec![Change::UpdateNodeSpec {
+            id,
+            if_version,
+            spec,
+        }];
+        if does_node_change_first {
+            history.commit(label).unwrap();
+            history.update(web);
+        } else {
+            history.update(web);
+            history.commit(label).unwrap();
+        }
+        let next = history.create("next", 1, DesiredState::Running);
+        history.commit(vec![next, refuse("next")]).unwrap();
+        let yields = yields_its_turn(&history.store, &SERVICE.into(), &SlotKey::Replica(1), false);
+        assert_eq!(yields, is_accepted);
+    }
+}
+
+#[test]
 fn a_task_stays_marked_only_if_it_would_move_and_cannot_keep_its_spec() {
     use ReplaceReason::{Rebalance, Restart};
     for (reason, must_leave, has_other_mounts, is_accepted) in [
