@@ -156,11 +156,13 @@ impl Disk {
         if claim.state == ClaimState::New && !self.is_arriving(volume) {
             self.volumes.entry(volume.clone()).or_default();
         }
+        let has_had_mark = claim.state == ClaimState::Marked
+            || self.volumes.contains_key(&retired_name(volume, mark));
         let Some(own) = self.volumes.get_mut(volume) else {
             return false;
         };
         own.is_leaving &= claim.state != ClaimState::Adopted || !claim.follows.contains(&own.mark);
-        if own.mark != mark && claim.state != ClaimState::Marked && !own.is_leaving {
+        if own.mark != mark && !has_had_mark && !own.is_leaving {
             (own.mark, own.follows) = (mark.into(), claim.follows.clone());
         }
         own.mark == mark

@@ -3,7 +3,8 @@
 use crate::NODE_ID_LABEL;
 use agent::ExecError;
 use engine::{ContainerConfig, Engine, MountKind, VolumeMark, VolumeRequest};
-use model::{Claim, ClaimState, volume::restore};
+use model::volume::{moves::retired_name, restore};
+use model::{Claim, ClaimState};
 use std::io;
 use std::sync::Arc;
 
@@ -75,8 +76,16 @@ pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
     {
         engine.cancel_leaving(volume, has).map_err(failed)?;
     }
-    let problem = match (found, claim.state) {
-        (VolumeMark::Marked(has), _) if has == mark => return record_chain().map_err(failed),
+    if matches!(&found, VolumeMark::Marked(has) if has == mark) {
+        return record_chain().map_err(failed);
+    }
+    // A late order of a move or a failover may have retired the claimed volume before the claim has learned of its mark.
+    let retired = engine.volume_mark(&retired_name(volume, mark));
+    let state = match retired.map_err(failed)? {
+        VolumeMark::Missing => claim.state,
+        _ => ClaimState::Marked,
+    };
+    let problem = match (found, state) {
         (VolumeMark::Missing, ClaimState::Adopted | ClaimState::Marked) => "is missing",
         (_, ClaimState::Marked) => "was replaced by another one of that name",
         _ if engine.is_leaving(volume).map_err(failed)? => return Err(outdated(claim)),

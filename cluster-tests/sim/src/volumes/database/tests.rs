@@ -7,7 +7,7 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 37] = [
+const REGRESSION_SEEDS: [u64; 38] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
@@ -45,6 +45,7 @@ const REGRESSION_SEEDS: [u64; 37] = [
     6_100_001_319,
     6_300_001_135,
     6_400_002_059,
+    9_900_002_633,
 ];
 
 /// What the default seeds must contain.

@@ -3,7 +3,7 @@
 use crate::Host;
 use crate::support::IMAGE;
 use crate::tasks::{prepare_with, task};
-use engine::VolumeRequest;
+use engine::{VolumeMark, VolumeRequest};
 use executor::SecretsAndConfigs;
 use model::actor::STACK_LABEL;
 use model::container::{Mount, MountKind};
@@ -155,6 +155,26 @@ async fn a_volume_that_was_leaving_is_opened_by_an_operators_choice_of_it() {
         let checked = executor::check_claim(host.engine(), &claim);
         let is_leaving = host.engine().is_leaving("data").unwrap();
         assert_eq!((checked.is_ok(), !is_leaving), (is_opened, is_opened));
+    }
+}
+
+#[tokio::test]
+async fn no_other_volume_gets_the_mark_of_a_claim_whose_volume_was_retired() {
+    for (retired, is_marked) in [("mark", false), ("older", true)] {
+        for state in [ClaimState::New, ClaimState::Adopted] {
+            let host = Host::new().await;
+            let request = || VolumeRequest {
+                name: "data".into(),
+                ..VolumeRequest::default()
+            };
+            host.engine().create_volume(request()).await.unwrap();
+            host.engine().mark_volume("data", retired).unwrap();
+            host.engine().make_vacant("data").unwrap();
+            host.engine().create_volume(request()).await.unwrap();
+            let checked = executor::check_claim(host.engine(), &Claim { state, ..claim() });
+            let has_mark = host.engine().volume_mark("data").unwrap() != VolumeMark::Unmarked;
+            assert_eq!((checked.is_ok(), has_mark), (is_marked, is_marked));
+        }
     }
 }
 
