@@ -341,7 +341,11 @@ fn other_kind(old: &str, entry: &Entry, new: &str) -> FilesError {
 }
 
 fn damaged(error: io::Error) -> FilesError {
-    FilesError::Invalid(format!("the archive cannot be read as a tar: {error}"))
+    match error.kind() {
+        // An import's reader stops at the disk's reserve, which says nothing about the archive.
+        io::ErrorKind::StorageFull => error.into(),
+        _ => FilesError::Invalid(format!("the archive cannot be read as a tar: {error}")),
+    }
 }
 
 fn times(entry: &Entry) -> Timestamps {

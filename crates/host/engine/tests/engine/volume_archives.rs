@@ -253,6 +253,7 @@ async fn an_import_that_does_not_fit_leaves_room_for_running_tasks() {
     let refusal = import(&host, tar, false).await.unwrap_err();
     let refusal = notation::error::with_causes(&refusal);
     assert!(refusal.contains("reserve for running tasks"), "{refusal}");
+    assert!(!refusal.contains("as a tar"), "{refusal}");
     import(&host, small(&host, "new"), false).await.unwrap();
     assert_eq!(text(&host), "new\n");
     host.close();
