@@ -213,7 +213,12 @@ impl Doubt {
             }
             _ if copy.is_retired() => format!("{host} has a copy that a move has retired"),
             Some(claimed) if copy.succeeds(claimed) => format!("{host} has a newer copy"),
-            Some(claimed) if copy.mark == claimed.mark => format!("{host} has that copy"),
+            Some(claimed) if copy.mark == claimed.mark => {
+                match claim.is_some_and(|it| it.host == *host) {
+                    true => format!("another node named {host} has that copy"),
+                    false => format!("{host} has that copy"),
+                }
+            }
             _ => format!("{host} has a copy that may be newer"),
         };
         let hosts = Vec::from_iter(unsettled.iter().take(Doubt::MAX_HOSTS).map(describe));
@@ -359,6 +364,10 @@ mod tests {
                 doubt.problem.contains(problem) && doubt.remedy.contains(remedy),
                 "{doubt:?}"
             );
+        }
+        for (host, has_rejoined) in [(claim.host.as_str(), true), ("w9", false)] {
+            let doubt = Doubt::of(Some(&claim), &[(host, &copy("data", "mark", &[]))]).unwrap();
+            assert_eq!(doubt.problem.contains("another node named"), has_rejoined);
         }
     }
 }
