@@ -318,6 +318,24 @@ fn a_dependency_that_does_not_exist_yet_needs_the_name_of_an_own_stack() {
 }
 
 #[test]
+fn a_running_service_may_depend_only_on_services_of_own_stacks() {
+    for (owner, is_allowed) in [("shop", true), ("bank", false)] {
+        let db = web(|s| (s.name, s.labels) = ("shop_db".into(), of_stack(owner).into()));
+        let (service, condition) = ("shop_db".into(), Condition::Started);
+        let app = web(|s| s.depends_on.push(Dependency { service, condition }));
+        let world = World::with([db, app]);
+        let found = Found {
+            services: world.0.services().cloned().collect(),
+            networks: world.0.networks().cloned().collect(),
+            ..Found::default()
+        };
+        let [change, _] = crate::refusals(&deployer().grant, world.web(), &found);
+        let names_it = change.as_ref().map(|it| it.contains("a dependency on"));
+        assert_eq!(names_it, (!is_allowed).then_some(true), "{change:?}");
+    }
+}
+
+#[test]
 fn a_rollback_of_the_code_marks_a_deployers_new_template_with_volumes() {
     let code_of = |actor: Actor, source: &str, to| {
         let world = World::with(["app:1", "app:2", "app:3"].map(|image| {

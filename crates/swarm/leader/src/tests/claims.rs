@@ -557,6 +557,23 @@ fn an_operators_claim_names_only_a_service_that_runs_with_the_volume() {
 }
 
 #[test]
+fn a_volume_cannot_be_removed_while_its_task_is_still_stopping() {
+    let mut h = Harness::new(&["a"]);
+    h.set_volume_claims(true).unwrap();
+    let id = h.start(db(1));
+    h.agents.get_mut("a").unwrap().silent = true;
+    h.update(&id, db(0)).unwrap();
+    h.settle();
+    let answer = h.execute(Write::GiveUpUnused {
+        volume: "data".into(),
+        node: "a".into(),
+        force: true,
+    });
+    let refusal = answer.unwrap_err().to_string();
+    assert!(refusal.contains("service db has a task"), "{refusal}");
+}
+
+#[test]
 fn the_volume_of_a_slot_whose_task_has_ended_can_be_removed_while_the_others_run() {
     let mut h = Harness::new(&["a"]);
     h.set_volume_claims(true).unwrap();

@@ -221,6 +221,9 @@ fn a_rollback_waits_for_a_later_writer_unless_they_are_meant_to_share() {
     ];
     let starts = [
         "app v > app > back app v",
+        "app v > app > db v > app v",
+        "app w > back app > db v > app v",
+        "app v > app > db scaled v > back app v",
         "app v > db v > deploy > app > back app v",
         "app v > db v > run app > run db > app > back app v",
         "app v > app > db unprotected v > back app v",

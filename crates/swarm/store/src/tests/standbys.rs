@@ -126,3 +126,17 @@ fn old_copies_are_spare_only_after_a_failover_to_a_standby_that_got_each_write()
         assert_eq!(are_spare, [has_all, false, has_all]);
     }
 }
+
+#[test]
+fn old_copies_are_not_spare_after_a_failover_to_a_copy_that_may_lack_writes() {
+    for (seconds, may_lack_writes) in [(1, false), (0, true)] {
+        let mut f = with_old_copies(true, true);
+        f.must_apply(begin("failover", "copy"));
+        f.must_apply([Change::Standbys(StandbyChange::TakeOver {
+            id: "failover".into(),
+            age: Duration::from_secs(seconds),
+            may_lack_writes,
+        })]);
+        assert!(data(&f).retired.iter().all(|it| it.spare.is_none()));
+    }
+}

@@ -309,6 +309,17 @@ fn a_move_to_a_node_without_a_standby_leaves_the_old_copy_to_the_operator() {
 }
 
 #[test]
+fn a_move_continues_the_chain_of_marks_only_in_a_format_that_has_one() {
+    for (format, follows) in [(since::COPIES - 1, &[][..]), (since::COPIES, &["m"])] {
+        let mut f = fixture(format, false);
+        f.must_apply([claim("data", "n1", "m", ClaimState::Marked)]);
+        let mut f = before_the_switch(f);
+        f.must_apply(enter(Phase::Starting));
+        assert_eq!(data(&f).follows, follows);
+    }
+}
+
+#[test]
 fn only_the_last_move_can_be_undone() {
     let undo = |id: &str| {
         [Change::Move(MoveChange::Undo {

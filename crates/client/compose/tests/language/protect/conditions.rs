@@ -74,8 +74,54 @@ fn a_first_deploy_never_ignores_the_override_file_unasked() {
     let refusal = swarm.deploy(db, "--protect").unwrap_err();
     has(&refusal, "`-c compose.yaml -c compose.override.yaml`");
     has(&refusal, "`-c compose.yaml`");
+    has(&refusal, "Compose reads ./compose.override.yaml");
     swarm.deploy(db, "--protect -c=compose.yaml").unwrap();
     swarm.deploy(db, "").unwrap();
+}
+
+#[test]
+fn a_running_stack_is_asked_about_the_override_file_only_without_a_record_and_if_data_would_go() {
+    let files = ["compose.override.yaml={}"];
+    let db = service("db", "named:/d");
+    for (has_record, next, is_asked) in [
+        (false, "db: {image: i}", true),
+        (false, &db, false),
+        (true, "db: {image: i}", false),
+    ] {
+        let mut swarm = Swarm::with(&[]);
+        swarm.deploy(&db, "--protect").unwrap();
+        swarm.check_out(&files);
+        swarm.facts.swarm.record.take_if(|_| !has_record);
+        let refusal = swarm.deploy(next, "").err();
+        assert_eq!(refusal.is_some(), is_asked, "{next}: {refusal:?}");
+        if let Some(refusal) = refusal {
+            has(&refusal, "would not have all of its volumes");
+            assert!(!refusal.contains("do without it"), "{refusal}");
+        }
+    }
+}
+
+#[test]
+fn anonymous_volumes_in_each_task_need_no_consent_only_where_the_tasks_have_them() {
+    let db = |image, scale, volumes| {
+        format!("db: {{image: {image}, scale: {scale}, volumes: [{volumes}]}}")
+    };
+    // What runs, what is deployed, whether the image declares /rows, and whether the deploy asks.
+    for (old, new, is_declared, is_asked) in [
+        (db("i", 2, "/other"), db("i", 2, "/rows"), false, true),
+        (db("i", 2, "named:/rows"), db("i", 2, "/rows"), false, true),
+        (db("i", 2, ""), db("i", 2, ""), true, false),
+        (db("i", 2, ""), db("next", 2, ""), true, true),
+        (db("i", 1, ""), db("i", 2, ""), true, true),
+    ] {
+        let mut swarm = Swarm::with(&[]);
+        (swarm.deploy(&old, "--protect --accept=db:anonymous-volumes")).unwrap();
+        swarm.drop_label("stack.accepted");
+        swarm.declared.extend(is_declared.then(|| "/rows".into()));
+        let refusal = swarm.deploy(&new, "").err().unwrap_or_default();
+        let asks = refusal.contains("db:anonymous-volumes");
+        assert_eq!(asks, is_asked, "{old} > {new}: {refusal}");
+    }
 }
 
 #[test]

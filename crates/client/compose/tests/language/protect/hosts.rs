@@ -135,3 +135,11 @@ fn a_path_outside_the_project_gets_one_warning() {
     swarm.deploy(&web, "").unwrap();
     assert!(!swarm.said.contains("no longer shared"), "{}", swarm.said);
 }
+
+#[test]
+fn the_volume_that_keeps_services_together_is_not_recorded_as_data() {
+    let mut swarm = Swarm::with(&[]);
+    swarm.deploy(BY_PORT, "--protect --spread").unwrap();
+    assert_eq!(swarm.mounts("web"), [SAME_HOST]);
+    assert!(swarm.facts.swarm.record.unwrap().mounts.is_empty());
+}

@@ -4,6 +4,7 @@ use api_types::stack_record::StackVolumes;
 
 use super::has;
 use super::story::{check, file, run};
+use super::swarm::Swarm;
 
 /// What the last deploy of a story says about data. `misses` is a loss, while `leaves` and `stays` are warnings.
 fn verdict(story: &str) -> String {
@@ -330,5 +331,36 @@ fn only_an_external_volume_must_exist_beforehand() {
             ..StackVolumes::default()
         });
         swarm.deploy(&file("db other:/d outer:/e"), "").unwrap();
+    }
+}
+
+#[test]
+fn data_that_moves_away_is_missed_only_where_a_new_anonymous_volume_takes_its_path() {
+    verdicts(&[
+        ("db named:/d > db* /d named:/e", "db /d misses named"),
+        ("db other:/d kept:/e > db kept:/d other:/e", ""),
+    ]);
+}
+
+#[test]
+fn a_retired_copy_is_not_data_that_a_new_stack_could_miss() {
+    for (name, is_missed) in [("app_named", true), ("app_named.retired-1", false)] {
+        let mut swarm = Swarm::with(&[]);
+        swarm.facts.swarm.data = Some(StackVolumes {
+            hosts: [(name.into(), "m2".into())].into(),
+            own: vec![name.into()],
+            ..StackVolumes::default()
+        });
+        let outcome = swarm.deploy(&file("db other:/d"), "--protect");
+        assert_eq!(outcome.is_err(), is_missed, "{name}: {outcome:?}");
+    }
+}
+
+#[test]
+fn only_a_new_image_gets_the_advice_about_major_versions() {
+    for (image, is_new) in [("i", false), ("next", true)] {
+        let story = format!("db named:/d > db: {{image: {image}, volumes: [other:/d]}}");
+        let refusal = run(&story).1.unwrap_err();
+        assert_eq!(refusal.contains("needs a dump"), is_new, "{refusal}");
     }
 }

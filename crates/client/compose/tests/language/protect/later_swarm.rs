@@ -151,3 +151,77 @@ fn a_copy_of_the_template_is_a_loss() {
         deploy("example", "").unwrap();
     }
 }
+
+#[test]
+fn a_template_that_came_later_is_named_only_if_nothing_else_is_wrong() {
+    let later = [".env.example=KEY=example", "!.env=KEY=example"];
+    for is_from_shell in [false, true] {
+        let mut swarm = Swarm::with(&["!.env=KEY=real"]);
+        let real = is_from_shell.then(|| ("KEY".into(), "real".into()));
+        swarm.environment.extend(real);
+        swarm.deploy(PLAIN, "--protect").unwrap();
+        swarm.environment.remove("KEY");
+        swarm.check_out(&later);
+        let refusal = swarm.deploy(PLAIN, "").unwrap_err();
+        let names_it = refusal.contains("is that of");
+        assert_eq!(names_it, !is_from_shell, "{refusal}");
+    }
+}
+
+#[test]
+fn a_secret_that_is_both_kept_and_accepted_keeps_its_content() {
+    let web = "web: {image: i, secrets: [word]}";
+    let mut swarm = Swarm::with(&[".env.example=WORD=example", "!.env=WORD=real"]);
+    swarm.deploy(web, "--protect").unwrap();
+    swarm.check_out(&[".env.example=WORD=example", "!.env=WORD=example"]);
+    swarm.deploy(web, "--keep=WORD --accept=.env").unwrap();
+    assert_eq!(swarm.mounts("web"), ["word [real]"]);
+}
+
+#[test]
+fn a_developers_value_does_not_follow_one_that_has_left_the_swarm() {
+    let web = "web: {image: i, env_file: [.env]}";
+    let mut swarm = Swarm::with(&["!.env=TOKEN=own"]);
+    set(&mut swarm, &[("TOKEN", "t"), ("KEY", "k")]);
+    swarm.deploy(web, "--protect").unwrap();
+    swarm.variables.remove("TOKEN");
+    let refusal = swarm.deploy(web, "").unwrap_err();
+    has(&refusal, "read it from the swarm");
+}
+
+#[test]
+fn the_swarm_stands_in_only_for_an_untracked_file_that_a_service_has_read() {
+    let web = "web: {image: i, env_file: [web.env]}";
+    let mut swarm = Swarm::with(&["web.env=TOKEN=t"]);
+    swarm.deploy(web, "--protect").unwrap();
+    set(&mut swarm, &[("TOKEN", "other")]);
+    swarm.check_out(&["web.env="]);
+    swarm.deploy(web, "").unwrap();
+    assert_eq!(variables(&swarm), "");
+
+    let mut swarm = Swarm::with(&["!web.env=KEY=secret"]);
+    swarm.deploy(PLAIN, "--protect --env-file=web.env").unwrap();
+    set(&mut swarm, &[("KEY", "secret")]);
+    swarm.check_out(&[]);
+    has(&swarm.deploy(web, "").unwrap_err(), "web.env");
+}
+
+#[test]
+fn a_developer_adds_a_variable_only_by_a_new_name_in_the_usual_file() {
+    for (env, other, is_added) in [
+        ("OLD=1", "", false),
+        ("OLD=1", "NEW=1", false),
+        ("OLD=1\nNEW=1", "", true),
+    ] {
+        let mut swarm = Swarm::with(&["!.env=OLD=1", "!web.env=MORE=1"]);
+        swarm.deploy_untracked(WEB, "--protect");
+        set(&mut swarm, &[("KEY", "k")]);
+        swarm.check_out(&[
+            &format!("!.env={env}"),
+            &format!("!web.env=MORE=1\n{other}"),
+        ]);
+        let refusal = swarm.deploy(WEB, "").err();
+        let names_it = refusal.as_ref().map(|it| it.contains("would add NEW"));
+        assert_eq!(names_it, is_added.then_some(true), "{refusal:?}");
+    }
+}

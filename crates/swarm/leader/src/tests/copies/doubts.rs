@@ -53,6 +53,18 @@ fn a_duplicate_gives_way_only_while_the_claimed_node_is_known_to_have_the_volume
 }
 
 #[test]
+fn the_claimed_copy_itself_is_settled_without_a_whole_report_of_its_node() {
+    let mut h = unreported();
+    first_report(&mut h, "a", false, vec![copy("mark", &[])]);
+    let (volume, mark, node) = ("data".into(), "mark".into(), h.store.node(&"a".into()));
+    let claim = Claim::with_mark(volume, mark, "db", node.unwrap(), ClaimState::Marked);
+    h.apply(vec![Change::CreateClaim(Box::new(claim))]);
+    assert!(h.store.is_in_doubt("data"));
+    let changes = decide(&h.store, false).concat();
+    assert!(matches!(changes[..], [Change::SettleCopies { .. }]));
+}
+
+#[test]
 fn an_unrelated_copy_gives_way_to_a_running_task_and_stops_one_that_has_not_started() {
     for is_running in [true, false] {
         let mut h = unreported();

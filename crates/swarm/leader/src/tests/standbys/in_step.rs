@@ -208,6 +208,22 @@ fn a_former_primary_compares_its_old_copy_once_it_is_in_step_with_an_intact_prim
     s.is_intact = false;
     s.pass(2);
     assert!(s.orders["a"].comparable.is_empty());
+    s.is_intact = true;
+    s.pass(2);
+    assert_eq!(s.orders["a"].comparable.len(), 1);
+    // Until the next task runs, an operator may need the old copy.
+    let fail = |task: &model::Task| Change::SetTaskStatus {
+        id: task.id.clone(),
+        status: TaskStatus::new(TaskState::Failed, s.h.now, ""),
+    };
+    let running = (s.h.store.tasks_using(s.claim())).filter(|it| it.is_wanted());
+    let changes = running.map(fail).collect();
+    s.h.agents.get_mut("c").unwrap().silent = true;
+    s.h.write(changes);
+    s.h.settle();
+    assert_eq!(s.h.store.tasks_using(s.claim()).count(), 1);
+    let report = s.report("a");
+    assert!(s.exchange("a", report).comparable.is_empty());
 }
 
 #[test]
