@@ -29,8 +29,8 @@ use super::wait::eventually;
 const BASE_VARIABLE: &str = "STARLING_HOSTS_DIR";
 /// On disk on most machines, unlike /tmp, and short: a socket's path has at most 107 bytes.
 const DEFAULT_BASE: &str = "/var/tmp/starling-hosts";
-/// Deleting the images of real applications takes minutes on a disk that discards each freed block. The keeper's other
-/// steps have shorter limits of their own.
+/// Taking down hosts with the images of real applications can take minutes. The keeper's wait for processes has a shorter
+/// limit of its own.
 const TAKE_DOWN_DEADLINE: Duration = Duration::from_secs(600);
 
 /// Where the clusters of this machine have their directories.
